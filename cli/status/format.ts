@@ -1,38 +1,47 @@
 /** The text of `phoebe status`. */
-import { styleText } from "node:util";
+import { isDeepStrictEqual, styleText } from "node:util";
 import { formatReadiness } from "../../lib/releases/flux/readiness.ts";
 import { formatFinding, formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
+import type { Finding } from "../../lib/rollout/model/finding.ts";
 import { alignColumns } from "../../lib/rollout/progress/format.ts";
 import { wrapRows } from "../../lib/rollout/progress/wrap.ts";
-import { orderRemedies } from "../../lib/rollout/stop/remedy.ts";
+import { orderRemedies, type Remedy } from "../../lib/rollout/stop/remedy.ts";
 import { describeRemedy } from "../../lib/rollout/stop/remedy-text.ts";
 import { filterText } from "../../lib/util/redact.ts";
 import type { StackStatus } from "./read.ts";
+import { summarize } from "./verdict.ts";
 
 type Node = StackStatus["nodes"][number];
 
 /**
- * The tables of nodes and releases, followed by the lease, problems, the plan and the last snapshot.
+ * The verdict and the tables of nodes and releases, followed by the lease, the problems, the plan,
+ * the last snapshot and the next step.
  *
  * @param stackOption - The value of `--stack`, which a suggested command has to repeat.
  * @param wraps - Whether to break long lines. Piped output keeps them, so that it can be searched.
  */
 export function formatStatus(status: StackStatus, stackOption?: string, wraps = false): string[] {
-  const backup = `phoebe backup${stackOption ? ` --stack ${stackOption}` : ""}`;
-  const { nodes, releases, problems, plan, snapshot, lease } = status;
+  const option = stackOption ? ` --stack ${stackOption}` : "";
+  const { verdict, next } = summarize(status, option);
+  const { nodes, releases, problems, snapshot, lease } = status;
   const details = [
     ...(lease ? [formatLease(lease)] : []),
+    ...status.diagnosis.flatMap((finding) => formatWithRemedies(finding, "Problem: ")),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
+    ...formatRemedies(status.remedies),
     ...releases.flatMap((each) => each.problems.map((problem) => `${each.name}: ${problem}`)),
     ...problems,
     ...status.flux.map(formatReadiness),
-    ...formatPending(plan),
+    ...formatPending(status),
     snapshot
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`
-      : `There is no etcd snapshot. To take one: ${backup}`,
+      : `There is no etcd snapshot. To take one: phoebe backup${option}`,
+    ...(next ? [`Next: ${next}`] : []),
   ];
   return [
+    styleText("bold", verdict),
+    "",
     ...formatTable(nodes),
     "",
     ...(releases.length > 0 ? [...formatReleaseTable(releases), ""] : []),
@@ -41,18 +50,31 @@ export function formatStatus(status: StackStatus, stackOption?: string, wraps = 
   ];
 }
 
-function formatPending(plan: StackStatus["plan"]): string[] {
+/** Formats the plan, without the findings that the diagnosis has already shown. */
+function formatPending({ plan, diagnosis }: StackStatus): string[] {
   if (!plan) return ["The plan is not shown, because it depends on data that phoebe cannot read."];
+  const isNew = (finding: Finding) => !diagnosis.some((each) => isDeepStrictEqual(each, finding));
   const { refusals } = plan.prevented;
-  if (refusals.length === 0) return formatPlan(plan);
-  return refusals.flatMap((refusal) => [
-    `Refused: ${formatFinding({ ...refusal, remedies: [] })}`,
-    ...orderRemedies(refusal.remedies).flatMap((remedy) => {
-      const [text, ...toCopy] = describeRemedy(remedy, "pulumi up");
-      return [`  ${text}`, ...toCopy.map((lines) => lines.replace(/^/gm, "      "))];
-    }),
-  ]);
+  if (refusals.length > 0)
+    return refusals.filter(isNew).flatMap((refusal) => formatWithRemedies(refusal, "Refused: "));
+  return formatPlan({
+    ...plan,
+    // Labels that cannot be compared are no known difference.
+    work: { ...plan.work, labeledLater: [] },
+    shown: { ...plan.shown, warnings: plan.shown.warnings.filter(isNew) },
+  });
 }
+
+const formatWithRemedies = (finding: Finding, label: string) => [
+  `${label}${formatFinding({ ...finding, remedies: [] })}`,
+  ...formatRemedies(finding.remedies),
+];
+
+const formatRemedies = (remedies: readonly Remedy[]) =>
+  orderRemedies(remedies).flatMap((remedy) => {
+    const [text, ...toCopy] = describeRemedy(remedy, "pulumi up");
+    return [`  ${text}`, ...toCopy.map((lines) => lines.replace(/^/gm, "      "))];
+  });
 
 function formatLease({ holder, isOverdue }: LeaseHolder): string {
   const note = isOverdue ? " It has not been renewed, so that run may have been interrupted." : "";

@@ -49,7 +49,8 @@ export async function readStackStatus(
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
   const status = await readStatus(context, declared, planned);
-  const lease = api && (await orUnknown(readLeaseHolder(api, context.clock.now())));
+  const lease =
+    api && (await orUnknown(readLeaseHolder(api, context.clock.now(), context.thisProcess)));
 
   const scope = {
     peers: declared.nodes.filter(({ paused }) => !paused),

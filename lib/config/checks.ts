@@ -366,6 +366,10 @@ const releases = {
 } satisfies Record<string, Check>;
 
 const run = {
+  "etcd-quorum": {
+    against: "Reinstalling nodes, or waiting, after etcd has lost too many members for a quorum",
+  },
+  "etcd-alarm": { against: "Starting a run while an alarm makes etcd reject every write" },
   "exceeds-preview": { against: "Doing more than the confirmed preview showed" },
   "override-node": { against: "Relying on an override for a node that is not in the stack file" },
 } satisfies Record<string, Check>;

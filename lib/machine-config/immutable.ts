@@ -53,7 +53,7 @@ const signingKey = "the service account key cannot change: it signed every pod's
 
 const volumeEncryption = (label: string) =>
   `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
-  "partition. Remove the node and add it again";
+  `partition. Reinstall the node: see ${docLink("guides/add-or-replace-a-node.md#reinstall-a-running-node")}`;
 
 /** Why each setting that `settings.ts` marks as immutable is so, in the order of the refusals. */
 const reasons: Record<ImmutableSetting, string> = {

@@ -16,11 +16,11 @@ import {
 } from "../rollout/model/conditions.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
-import { findUndeclaredNodes } from "../rollout/model/node-names.ts";
+import type { Finding } from "../rollout/model/finding.ts";
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
 import { isContainerCrashLooping } from "../rollout/model/pods.ts";
-import { hideQuotedValues } from "../rollout/model/show-changes.ts";
+import { hideQuotedValues, showChanges } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { explainNode, quoteError } from "../rollout/observe/causes.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
@@ -29,7 +29,7 @@ import {
   checkMembers,
   isMemberOf,
   type Membership,
-  memberName,
+  readEtcdStatus,
   readMembership,
 } from "../rollout/observe/etcd.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
@@ -43,8 +43,10 @@ import {
   type ObservedNode,
 } from "../rollout/observe/observe.ts";
 import { readNodeHealth } from "../rollout/observe/read-node.ts";
-import type { PlannedRun } from "../rollout/plan/plan.ts";
-import { runbook } from "../rollout/stop/catalog.ts";
+import { diagnose } from "../rollout/plan/diagnosis.ts";
+import { adviseOnMember } from "../rollout/plan/faults.ts";
+import { type PlannedRun, plan as planFrom } from "../rollout/plan/plan.ts";
+import type { Remedy } from "../rollout/stop/remedy.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */
@@ -52,6 +54,7 @@ export interface NodeStatus {
   readonly hostname: string;
   readonly state: ObservedNode["state"] | "installing";
   readonly talosVersion?: string;
+  /** The installer image does not count, because it only follows the version and the schematic. */
   readonly config?: "same" | "differs";
   /** Absent for workers. */
   readonly etcd?: "healthy" | "unhealthy" | "no quorum" | "not a member" | "unknown";
@@ -63,8 +66,14 @@ export interface NodeStatus {
 /** The health of a cluster and how it differs from its declaration. It holds no secrets. */
 export interface ClusterStatus {
   readonly verdict: "as declared" | "different" | "unknown";
+  /** Present from a rollout's first change until its last check has passed. */
+  readonly rollout?: "unfinished" | "halted";
+  /** The problems that the preview and a run report too. The plan also has these findings. */
+  readonly diagnosis: readonly Finding[];
   readonly nodes: readonly NodeStatus[];
   readonly problems: readonly string[];
+  /** What to do about the nodes' problems, if they persist. */
+  readonly remedies: readonly Remedy[];
   readonly plan: Plan;
 }
 
@@ -81,8 +90,10 @@ interface CheckedNode extends Omit<NodeStatus, "problems"> {
 export async function readStatus(
   context: ReadContext,
   declared: Declared,
-  { plan, observed }: PlannedRun,
+  planned: PlannedRun,
 ): Promise<ClusterStatus> {
+  const { plan, observed } = planned;
+  const diagnosis = diagnose(planned, plan.work.actions);
   const members = declared.nodes.filter(
     (node) => isControlPlane(node) && mayHaveJoined(observed.nodes.get(node.hostname)),
   );
@@ -94,12 +105,17 @@ export async function readStatus(
   // reads.
   const isOutage =
     observed.api.state !== "ready" &&
-    members.length > 0 &&
-    (observed.api.state === "down" || nodes.some(({ etcd }) => etcd === "no quorum"));
-  const clusterConditions = [
-    ...(await checkApiServers(context, members)),
-    ...findUndeclared(declared, observed, membership),
-  ];
+    ((members.length > 0 && observed.api.state === "down") ||
+      nodes.some(({ etcd }) => etcd === "no quorum") ||
+      diagnosis.some(({ remedies }) => remedies.some(({ action }) => action === "restore")));
+  // An API server that is not ready is already among its node's problems, or in the diagnosis.
+  const servers = members.filter(({ hostname }) =>
+    nodes.every(
+      (each) => each.hostname !== hostname || !isFailing(each.conditions, "ApiServerReady"),
+    ),
+  );
+  const clusterConditions =
+    observed.api.state === "ready" ? await checkApiServers(context, servers) : [];
   const endpoint = await checkEndpoint(context, members, observed);
 
   const unpaused = nodes.filter(
@@ -112,6 +128,7 @@ export async function readStatus(
       (state === "configured" && [etcd, kubernetes].includes("unknown")),
   );
   const differences = [
+    diagnosis,
     plan.work.actions,
     plan.work.unverifiedReleases,
     // Declared changes that phoebe will not make, or not without a decision by the user.
@@ -129,17 +146,62 @@ export async function readStatus(
     isUntested ||
     plan.work.kubernetesUpgrade !== undefined ||
     differences.some(({ length }) => length > 0);
+  const isUnfinished =
+    baselineIn(observed) !== undefined || plan.work.actions.some(({ type }) => type === "verify");
+  const explainedNodes = nodes
+    .filter(({ conditions }) => failing(conditions).some(({ type }) => type !== "Schedulable"))
+    .map(({ hostname }) => hostname);
   return {
     verdict: isUnknown && !isOutage ? "unknown" : isDifferent ? "different" : "as declared",
+    ...(isUnfinished && { rollout: plan.shown.halt ? "halted" : "unfinished" }),
+    diagnosis,
     nodes: nodes.map(({ conditions, causes = [], notes = [], ...node }) => ({
       ...node,
       kubernetes: isOutage ? "no API" : node.kubernetes,
-      problems: [...new Set([...messagesOf(conditions), ...causes, ...notes])],
+      problems: [
+        ...new Set([...messagesOf(withoutConsequences(conditions, planned)), ...causes, ...notes]),
+      ],
     })),
     // Remove duplicates: every API server reports the cluster-wide problems.
     problems: [...new Set(messagesOf([...clusterConditions, ...endpoint]))],
-    plan,
+    // Removing a node that a rollout has broken would let the change reach the next node.
+    remedies: isUnfinished
+      ? []
+      : unpaused.flatMap((node) => adviseOnMember(node, node.conditions, observed)),
+    plan: planFrom({ ...planned, explainedNodes }),
   };
+}
+
+/** The controllers of Talos that fail for as long as the Kubernetes API is down. */
+const apiClients =
+  /^k8s\.(NodeApply|NodeStatus|KubeletStaticPod|ManifestApply|Endpoint)Controller$/;
+
+/** Leaves out a node's faults that follow from another of its faults, or from the diagnosis. */
+function withoutConsequences(
+  conditions: readonly Condition[],
+  { observed, symptoms }: PlannedRun,
+): Condition[] {
+  const lacksApi = observed.api.state !== "ready";
+  const lacksEtcd = isFailing(conditions, "ServiceHealthy", "etcd");
+  const isConsequence = ({ type, reason, subject: { name, part = "" } }: Condition) => {
+    switch (type) {
+      // Talos removes the control plane's pods from a node whose etcd is unhealthy.
+      case "StaticPodReady":
+        return lacksEtcd || isFailing(conditions, "ComponentsStart", part);
+      case "ApiServerReady":
+        return lacksApi || lacksEtcd || isFailing(conditions, "StaticPodReady", part);
+      case "ControllerHealthy":
+        return lacksApi && apiClients.test(part);
+      case "ServiceHealthy":
+        return part === "etcd" && !symptoms?.hasLeader && symptoms?.leaderless.includes(name);
+      case "EtcdMemberHealthy":
+        if (reason === "Alarm" && symptoms?.alarm) return true;
+        return lacksEtcd || (reason === "NoLeader" && lacksApi);
+      default:
+        return false;
+    }
+  };
+  return conditions.filter((each) => !isConsequence(each));
 }
 
 /** The part of a node's status that is known without additional health checks. */
@@ -181,31 +243,33 @@ async function readNodeStatus(
     };
   }
 
+  const configs = [observedNode.active, observedNode.persisted, node.machineConfig];
   const [{ conditions: own }, diagnostics, otherDisk] = await Promise.all([
     readNodeHealth(context, node, inKubernetes(context, observed, node)),
-    readDiagnostics(context, node, [
-      observedNode.active,
-      observedNode.persisted,
-      node.machineConfig,
-    ]),
+    readDiagnostics(context, node, configs),
     findUndeclaredSystemDisk(context, node),
   ]);
   const etcd = isControlPlane(node)
     ? await readEtcdState(context, node, membership, own)
     : undefined;
+  const changes = showChanges(changesBetween(observedNode.active, node.machineConfig));
+  const withError = ({ error, ...fault }: Condition) =>
+    error ? { ...fault, message: quoteError({ component: fault.message, error }, configs) } : fault;
   return {
     ...overview,
-    config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
+    config: changes.some(({ effect }) => effect !== "version") ? "differs" : "same",
     etcd: etcd?.state,
     conditions: [
       // Leave out the other Unknown conditions. The column `kubernetes` shows whether the
       // Kubernetes API has answered.
-      ...own.filter(({ type, status }) => type === "Reachable" || status === "False"),
+      ...own
+        .filter(({ type, status }) => type === "Reachable" || status === "False")
+        .map(withError),
       ...diagnostics,
       ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),
     ],
-    causes: failing(own).length > 0 ? await explainNode(context, node, [node.machineConfig]) : [],
+    causes: failing(own).length > 0 ? await explainNode(context, node, configs, own) : [],
     notes: otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : [],
   };
 }
@@ -238,10 +302,7 @@ function kubernetesStateOf(kubeNode: KubernetesNode | undefined): NodeStatus["ku
 
 function schedulableCondition(node: NodeSpec, kubeNode: KubernetesNode): Condition {
   const cordon = hasOurCordon(kubeNode)
-    ? {
-        reason: "CordonedByRun",
-        message: "an unfinished run cordoned it: if that run has stopped, run pulumi up",
-      }
+    ? { reason: "CordonedByRun", message: "an unfinished run cordoned it" }
     : { reason: "Cordoned", message: `it is cordoned: kubectl uncordon ${kubeNode.metadata.name}` };
   return condition(nodeSubject(node), "Schedulable", kubeNode.spec.unschedulable && cordon);
 }
@@ -254,15 +315,13 @@ async function readEtcdState(
 ): Promise<{ state: NodeStatus["etcd"]; conditions: Condition[] }> {
   if (!membership) {
     // Listing the members needs quorum, but a member's own status does not.
-    const [status] =
-      (await orUnknown(context.talos.etcdStatuses([node.address], node.address))) ?? [];
+    const status = await readEtcdStatus(context, node);
     if (!status || status.leaderId)
       return {
         state: isFailing(own, "ServiceHealthy", "etcd") ? "unhealthy" : "unknown",
         conditions: [],
       };
-    const message = `its etcd has no leader, so it has lost its quorum: see ${runbook.etcd}`;
-    const fault = { reason: "NoLeader", message };
+    const fault = { reason: "NoLeader", message: "its etcd has no leader" };
     return {
       state: "no quorum",
       conditions: [condition(nodeSubject(node), "EtcdMemberHealthy", fault)],
@@ -324,25 +383,3 @@ const crashLoopCondition = ({ hostname }: NodeSpec, name: string) =>
     reason: "CrashLoop",
     message: `${name} on ${hostname} is crash-looping: see its logs`,
   });
-
-function findUndeclared(
-  { nodes }: Declared,
-  { api }: Observed,
-  membership: Membership | undefined,
-): Condition[] {
-  const members = (membership?.members ?? []).filter(
-    (member) => !nodes.some((node) => isMemberOf(node, member)),
-  );
-  const kubeNodes = api.state === "ready" ? findUndeclaredNodes(api.nodes, nodes) : [];
-  const names = new Set([
-    ...members.map((member) => member.hostname || memberName(member)),
-    ...kubeNodes.map(({ metadata }) => metadata.name),
-  ]);
-  const advice = "declare it, or run phoebe remove-node";
-  return [...names].map((hostname) =>
-    condition(nodeSubject({ hostname }), "Declared", {
-      reason: "Undeclared",
-      message: `${hostname} is in the cluster and not declared: ${advice}`,
-    }),
-  );
-}

@@ -14,7 +14,10 @@ export const statusFields = [
     "Each Helm release's `version`, `lifecycle`, `problems` and `state`, which is `ready`, " +
       "`missing`, `failed`, `different`, `incomplete`, `not ready`, `unverified` or `unknown`.",
   ],
-  ["`problems`", "The problems that affect the whole cluster."],
+  ["`diagnosis`", "The problems that the preview reports too, each with its `remedies`."],
+  ["`problems`", "The other problems that affect the whole cluster."],
+  ["`remedies`", "What to do if the nodes' problems persist."],
+  ["`rollout`", "`unfinished` or `halted`, if a rollout has not ended."],
   [
     "`flux`",
     "The objects that tell Flux what to sync. Each object has its Ready `condition`, and a " +

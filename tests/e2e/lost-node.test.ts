@@ -1,4 +1,4 @@
-/** Replaces a control plane node that has failed permanently. */
+/** Replaces control plane nodes that have failed permanently. */
 import { expect, test } from "vitest";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
@@ -29,4 +29,26 @@ test("after remove-node --lost, a replacement joins etcd", async () => {
     });
     await lab.expectHealthy();
   });
+
+  await step(
+    "after two disks are lost, the printed steps restore the survivor's data",
+    async () => {
+      await lab.kubectl("create", "configmap", "newer-than-any-snapshot");
+      for (const name of ["lost-c1", "lost-c3"]) await lab.power(name, "wipe");
+      const advice = /\[etcd-quorum\].*phoebe\s+backup.*lost-c4.*phoebe\s+restore/s;
+      const status = async () => (await lab.spawn("phoebe", ["status"])).all;
+      await expect.poll(status, { timeout: 180_000, interval: 1000 }).toMatch(advice);
+      expect(await lab.expectUpFails(180)).toMatch(advice);
+
+      // An etcd that starts without quorum gives no snapshot, so its database has to be copied.
+      await lab.power("lost-c4", "off");
+      await lab.power("lost-c4", "on");
+      await expect.poll(status, { timeout: 300_000, interval: 5000 }).toMatch(advice);
+      const file = (await lab.run("phoebe", "backup")).trim();
+      await lab.run("phoebe", "restore", file, "--yes");
+      await lab.run("pulumi", "up", "--refresh", "--yes");
+      await lab.expectHealthy();
+      expect(await lab.kubectl("get", "configmaps")).toContain("newer-than-any-snapshot");
+    },
+  );
 });

@@ -1,4 +1,6 @@
 /** What `phoebe status` asks the Kubernetes API. With `--watch`, it repeats that during upgrades. */
+
+import { stripVTControlCharacters } from "node:util";
 import { expect, test, vi } from "vitest";
 import { formatStatus } from "../../cli/status/format.ts";
 import { readStackStatus } from "../../cli/status/read.ts";
@@ -6,6 +8,8 @@ import type { OpenedStack } from "../../lib/config/load.ts";
 import { connectToObserve } from "../../lib/operations/plan-stack.ts";
 import type { RealContext } from "../../lib/rollout/connect.ts";
 import { declare } from "../../lib/rollout/declare.ts";
+import { ClientError } from "../../lib/util/errors.ts";
+import { answerOf } from "./decisions.ts";
 import { smallCluster } from "./helpers.ts";
 
 // The simulation provides the clients and the declared nodes in place of a stack's files.
@@ -41,6 +45,40 @@ test("a status reads only what it shows", async () => {
     "POST /apis/authentication.k8s.io/v1/tokenreviews",
   ]);
 });
+
+test.each([
+  [90, "unfinished"],
+  [900, "halted"],
+])(
+  "%i s after Ctrl-C, a status says %s, each problem once, and the next step",
+  async (seconds, state) => {
+    const sim = await smallCluster({ controlPlane: 3, stack: { nodeTimeoutSeconds: 600 } });
+    const stack = { nodes: [], releases: [], manifests: [] } as unknown as OpenedStack;
+    sim.stack.talosVersion = "v1.14.2";
+    sim.after("upgrade c2", () => sim.kill());
+    await sim.up();
+    sim.wait(seconds);
+    const { address } = sim.machine("c2");
+
+    const screen = await answerOf(sim, async (context) => {
+      const starting = {
+        get: () => Promise.reject(new ClientError("unavailable", "a hook fails")),
+      };
+      const kubernetes = (each: string) => (each === address ? starting : context.kubernetes(each));
+      vi.mocked(declare).mockReturnValue(sim.stack.declare());
+      vi.mocked(connectToObserve).mockReturnValue({ ...context, kubernetes } as RealContext);
+      return stripVTControlCharacters(
+        formatStatus(await readStackStatus(stack), "home").join("\n"),
+      );
+    });
+
+    expect.soft(screen.split("\n")[0]).toBe(`A rollout is ${state}.`);
+    expect.soft(screen).toMatch(/\nNext: .* run pulumi up --stack home\.$/);
+    expect.soft(screen.match(/a hook fails/g), screen).toHaveLength(1);
+    expect.soft(screen).not.toContain("The lease");
+    expect.soft(screen).not.toContain("differs");
+  },
+);
 
 test("a status shows the nodes and each damaged record, but no plan", async () => {
   const sim = await smallCluster({ workers: 2 });

@@ -103,7 +103,7 @@ test.each<[string, (sim: Simulation) => unknown]>([
   ["its Node is NotReady", (sim) => sim.inject("kubeletDown", "w1")],
   ["no Kubernetes Node", (sim) => sim.cluster.nodes.delete("w1")],
   ["w1 is in the cluster and not declared", (sim) => sim.stack.remove("w1")],
-  ["reports: NOSPACE", etcdReports({ errors: "NOSPACE" })],
+  ["alarm NOSPACE", etcdReports({ errors: "NOSPACE" })],
   ["has no leader", etcdReports({ leaderId: undefined })],
   ["is not the member", etcdReports({ memberId: "other" })],
   ["is still a learner", membersAre({ hostname: "", learner: true })],
@@ -121,8 +121,11 @@ test.each<[string, (sim: Simulation) => unknown]>([
   const sim = await smallCluster();
   injectFault(sim);
   sim.wait(60);
-  const { verdict, nodes, problems } = await statusOf(sim);
-  expect([...problems, ...nodes.flatMap((node) => node.problems)].join()).toContain(problem);
+  const { verdict, nodes, problems, diagnosis } = await statusOf(sim);
+  const diagnosed = diagnosis.map(({ message }) => message);
+  expect([...diagnosed, ...problems, ...nodes.flatMap((node) => node.problems)].join()).toContain(
+    problem,
+  );
   expect(verdict).toBe("different");
 });
 
@@ -143,9 +146,9 @@ test("a controller that keeps failing on a Ready, unchanged node is quoted", asy
   const { verdict, nodes } = await statusOf(sim);
   expect(verdict).toBe("different");
   expect(nodes[0]).toMatchObject({ config: "same", kubernetes: "Ready" });
-  expect(nodes[0]?.problems).toContain(
-    'k8s.RenderConfigsStaticPodController: strict decoding error: unknown field "omitStage"',
-  );
+  expect(nodes[0]?.problems).toEqual([
+    expect.stringMatching(/RenderConfigsStaticPodController keeps failing: .* field "omitStage"$/),
+  ]);
 });
 
 test("a controller that has recovered is no problem", async () => {

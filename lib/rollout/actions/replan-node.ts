@@ -12,10 +12,15 @@ import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model
 import { exceeds, impactOf, type Phase } from "../model/plan.ts";
 import type { NodeApproval } from "../model/step.ts";
 import { waitFor } from "../model/wait.ts";
-import { type ConfiguredNode, type Observed, observe } from "../observe/observe.ts";
+import {
+  type ConfiguredNode,
+  type Observed,
+  type ObservedNode,
+  observe,
+} from "../observe/observe.ts";
 import { findOutdatedKubernetes } from "../observe/running.ts";
 import { type NodePlan, planNode, type Task } from "../plan/node.ts";
-import { StopError } from "../stop/error.ts";
+import { StopError, TimeoutError } from "../stop/error.ts";
 
 /** The work of one step on one node. */
 export interface NodeStep {
@@ -47,13 +52,14 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
     ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
     : [];
   let answeredAt: number | undefined;
+  let observedNode: ObservedNode | undefined;
 
   return waitFor(
     context,
     nameOf(step.node),
     async () => {
       const observed = await observe(context, [step.node, ...peers]);
-      const observedNode = observed.nodes.get(hostname);
+      observedNode = observed.nodes.get(hostname);
       if (observedNode?.state === "unreachable") {
         if (observedNode.movedTo)
           throw new StopError(absenceStopOf([{ ...observedNode, node: step.node }]));
@@ -76,7 +82,16 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
       return round;
     },
     { code: "node-absent", nodes: [step.node] },
-  );
+  ).catch((error) => {
+    // The advice for an absent node includes erasing it, which a node that answers never needs.
+    if (
+      error instanceof TimeoutError &&
+      observedNode?.state === "unreachable" &&
+      observedNode.answersAt
+    )
+      throw new StopError(absenceStopOf([{ ...observedNode, node: step.node }]));
+    throw error;
+  });
 }
 
 function assertObservationComplete(

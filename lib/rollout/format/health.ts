@@ -8,6 +8,7 @@ import type { ClusterHealth } from "../health/regressions.ts";
 import { findRegressions, findWorkloadFaults, mayClear } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
 import type { Baseline } from "../model/baseline.ts";
+import { type Condition, hostnameIn } from "../model/conditions.ts";
 import type { ExpectedStop } from "../model/plan.ts";
 import { runbook } from "../stop/catalog.ts";
 import type { NodeChanged } from "../stop/stop.ts";
@@ -18,6 +19,7 @@ import { describeChanged, describeSituation } from "../stop/stop-text.ts";
  *
  * @param rollout - `stored` is the baseline: the cluster's health as saved at the start of an
  *   unfinished rollout. `changed` lists the nodes that this rollout has changed.
+ * @param explainedNodes - The nodes whose own faults are already on the screen.
  */
 export function describeHealth(
   rollout: {
@@ -28,15 +30,20 @@ export function describeHealth(
   health: ClusterHealth,
   stops: readonly ExpectedStop[],
   allow: readonly string[] | undefined,
+  explainedNodes: readonly string[] = [],
 ): string[] {
   const { stored, changed } = rollout;
   const baseline = baselineFor(stored, health);
   const regressions = findRegressions(baseline, health, { allow });
   const awaitsStorage = stops.some(({ stop }) => stop.code === "storage-degraded");
+  const isUnexplained = ({ subject }: Condition) =>
+    !explainedNodes.includes(hostnameIn(subject) ?? "");
+  const facts = [...new Set(regressions.filter(isUnexplained).map(describeFault))];
   const earlier = worseThan(severitiesOf(regressions), [
     ...health.faults,
     ...findWorkloadFaults(health),
   ])
+    .filter(isUnexplained)
     // Leave out degraded storage if it delays the reboots, because that has its own warning.
     .filter(({ subject }) => subject.kind !== "storage" || !awaitsStorage);
 
@@ -58,12 +65,12 @@ export function describeHealth(
       !isHalted &&
       [
         `An earlier rollout is unfinished. pulumi up waits for ${awaited} to be healthy, and then ` +
-          `continues it: ${abbreviate([...new Set(regressions.map(describeFault))], "; ")}.`,
+          `continues it${facts.length > 0 ? `: ${abbreviate(facts, "; ")}` : ""}.`,
         ...describeChanged(changed),
       ].join(" "),
     isHalted &&
       [
-        ...describeSituation(haltSituationOf(regressions, changed), { maxFacts: 5 }),
+        ...describeSituation({ ...haltSituationOf(regressions, changed), facts }, { maxFacts: 5 }),
         "You can go back, edit a release, or try a fix on the nodes that the halt names.",
         `See ${runbook.regression}.`,
       ].join("\n"),

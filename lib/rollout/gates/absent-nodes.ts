@@ -43,7 +43,7 @@ export const describeAbsence = ({ node, reason }: AbsentNode) =>
 
 /** Builds the `Stop` for nodes that do not answer, with the advice that ends each absence. */
 export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
-  const off = absent.filter(({ movedTo }) => !movedTo).map(({ node }) => node.hostname);
+  const off = absent.filter(({ answersAt }) => !answersAt).map(({ node }) => node.hostname);
   return {
     code: "unreachable",
     nodes: absent.map(({ node }) => node),
@@ -52,16 +52,17 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
     ),
     remedies: [
       ...(off.length > 0 ? [switchOn(off)] : []),
-      ...absent.flatMap(({ node, movedTo }) =>
-        movedTo ? correctAddress(node.hostname, movedTo) : [],
-      ),
+      ...absent.flatMap(({ node, answersAt, movedTo, hasStaticAddress }) => {
+        if (movedTo) return correctAddress(node.hostname, movedTo, hasStaticAddress);
+        return answersAt ? checkRoute(node) : [];
+      }),
     ],
   };
 }
 
 /**
  * Adds the nodes that do not answer to a wait's timeout or to a halt. Their absence becomes the stop
- * itself if it is certainly the cause: the stop's nodes have moved, or etcd has no quorum.
+ * itself if it is certainly the cause: its nodes answer elsewhere, or etcd has no quorum.
  *
  * @param peers - The nodes to look for. Empty for a new cluster.
  */
@@ -78,7 +79,7 @@ export async function withAbsentNodes(
   const absent = await findAbsentNodes(context, [...peers, ...paused], kubeNodes ?? []);
   const { nodes: named = [], facts = [], changed } = stop;
 
-  const moved = absent.filter(({ movedTo }) => movedTo).map(({ node }) => node);
+  const moved = absent.filter(({ answersAt }) => answersAt).map(({ node }) => node);
   if (named.length > 0 && named.every((node) => isAmong(moved, node)))
     return { ...absenceStopOf(absent), changed };
 
@@ -112,6 +113,9 @@ export async function withAbsentNodes(
     remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? [])],
   };
 }
+
+const checkRoute = ({ hostname, address }: NodeRef) =>
+  repair(`Check that ${hostname} has the address ${address}, and this computer's route to it.`);
 
 const checkConnection = repair(
   "No node answers. Check this computer's connection to the nodes, and that they are switched on.",

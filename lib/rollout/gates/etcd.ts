@@ -4,15 +4,19 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import {
+  alarmIn,
   checkMembers,
   isMemberOf,
   type Membership,
   memberName,
+  readEtcdStatus,
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
+import { etcdAlarms } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
+import type { Stop } from "../stop/stop.ts";
 
 /**
  * Compares etcd's members with the declared control plane.
@@ -80,4 +84,14 @@ async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boo
   if (context.cluster.controlPlane.every(({ address }) => address === node.address)) return true;
   const failures = await context.talos.componentFailures(node.address, node.role);
   return failures.some(({ component }) => component === "etcd" || component === "boot");
+}
+
+/** Replaces a stop that blames the Kubernetes API, if an alarm of etcd is the cause. */
+export async function withEtcdAlarm(context: ReadContext, stop: Stop): Promise<Stop> {
+  if (stop.code !== "api-unavailable") return stop;
+  const statuses = context.cluster.controlPlane.map((node) => readEtcdStatus(context, node));
+  const alarm = alarmIn(await Promise.all(statuses));
+  if (!alarm) return stop;
+  const { message, remedies } = etcdAlarms[alarm];
+  return { ...stop, code: "etcd-alarm", facts: [message], remedies };
 }

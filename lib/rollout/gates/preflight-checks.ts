@@ -143,11 +143,13 @@ async function findAbsenceStops(
     // These changes need every control plane node, so pausing this one would not help.
     const isNeededMember =
       isControlPlane(node) && (upgradesKubernetes || reboots.some(isControlPlane));
-    const stop: Stop = {
-      code: isNeededMember ? "member-absent" : "node-absent",
-      nodes: [node],
-      facts: [describeAbsence(absence)],
-    };
+    const stop: Stop = absence.answersAt
+      ? absenceStopOf([absence])
+      : {
+          code: isNeededMember ? "member-absent" : "node-absent",
+          nodes: [node],
+          facts: [describeAbsence(absence)],
+        };
     return { id: node.hostname, stop, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
   };
   return (await findAbsentNodes(context, absent, nodes)).map(stopFor);

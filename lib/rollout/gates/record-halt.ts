@@ -20,6 +20,7 @@ import { StopError } from "../stop/error.ts";
 import { type Remedy, repair } from "../stop/remedy.ts";
 import { type Stop, withRemedies } from "../stop/stop.ts";
 import { withAbsentNodes } from "./absent-nodes.ts";
+import { withEtcdAlarm } from "./etcd.ts";
 import { explainStop, type RolloutScope } from "./halt-error.ts";
 import { updateBaseline } from "./write-baseline.ts";
 
@@ -43,7 +44,8 @@ export async function haltingOnDamage<T>(
   } catch (error) {
     if (!(error instanceof StopError) || context.signal.aborted) throw error;
     const { peers } = scope;
-    const stop = error.stop.waited ? await withAbsentNodes(context, peers, error.stop) : error.stop;
+    const given = await withEtcdAlarm(context, error.stop);
+    const stop = given.waited ? await withAbsentNodes(context, peers, given) : given;
     const baseline = await attempt(anyApiServer(context).then(readBaseline));
     const hostnames = peers.map(({ hostname }) => hostname);
     // Without the baseline, nothing shows that the rollout has left a node alone.

@@ -61,7 +61,7 @@
  * A Service of the type LoadBalancer has `LoadBalancerAnswers` (observe/load-balancers.ts).
  * A workload has `ReplicasAvailable`, and each of `phoebe:healthChecks` has `CheckPassed`. The
  * gates and installations also ask whether a machine is `Configured` and `Installed`, and
- * `phoebe status` adds `Schedulable`, `EtcdMemberListed` and `Declared`. Where the parts (such as
+ * `phoebe status` adds `Schedulable` and `EtcdMemberListed`. Where the parts (such as
  * controllers or volumes) are not known in advance, only the conditions that are not True are
  * listed.
  *
@@ -116,7 +116,6 @@ export type ConditionType =
   | "Stable"
   | ProbeType
   | "Schedulable"
-  | "Declared"
   | "LeaderElected"
   | "CertificateValid"
   | "TokensAccepted"

@@ -9,10 +9,14 @@ import { internalAddressesOf } from "./kubernetes.ts";
 export interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
+  /** Another address at which the node answers. Such a node never has to be erased. */
+  readonly answersAt?: string;
   /** The node's old address, if it still answers there and a new static address is declared. */
   readonly movesFrom?: string;
-  /** The node's new address, if DHCP has moved it there and its Node has reported that. */
+  /** The node's new address, if the machine no longer has the declared one. */
   readonly movedTo?: string;
+  /** Whether its active config assigns the declared address. If it has moved, that link is gone. */
+  readonly hasStaticAddress?: boolean;
 }
 
 /** Looks for an unreachable node at its other known addresses, to report the likely cause. */
@@ -32,10 +36,12 @@ export async function explainUnreachable(
     if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
     const configs = await orUnknown(talos.configs(other));
     const reason = `${observedNode.reason}; it answers at ${other}`;
-    const found = { ...observedNode, reason };
-    if (!configs || assignsAddress(configs.active)) return found;
-    if (isStatic) return { ...found, movesFrom: other };
-    return { ...found, movedTo: await findNewAddress(talos, node, other, registered) };
+    const found = { ...observedNode, reason, answersAt: other };
+    if (!configs) return found;
+    const hasStaticAddress = assignsAddress(configs.active);
+    if (isStatic && !hasStaticAddress) return { ...found, movesFrom: other };
+    const movedTo = await findNewAddress(talos, node, other, registered);
+    return { ...found, movedTo, hasStaticAddress };
   }
 
   if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;

@@ -3,15 +3,14 @@
  * cluster, so any trace of a first one rules it out. The plan only gives permission: right before it
  * acts, actions/bootstrap.ts asks the control plane nodes again.
  */
-import type { Observed, ObservedNode } from "../observe/observe.ts";
+import { type Finding, warning } from "../model/finding.ts";
+import type { ObservedNode } from "../observe/observe.ts";
 import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
 interface BootstrapPlan {
   /** The hostname of the node that starts etcd, unless the run finds etcd data after all. */
   readonly bootstrapsOn?: string;
-  /** One warning if the cluster has lost its etcd data. */
-  readonly warnings: readonly string[];
 }
 
 /**
@@ -19,17 +18,15 @@ interface BootstrapPlan {
  * that has lost its etcd data only causes a warning, so that the run still configures the nodes.
  *
  * @param sources - `observed` holds the cluster's real answers.
- * @param assumed - What the rest of the plan goes by. That is `observed` too, except in a preview
- *   that reaches no node, where it is built from Pulumi's state.
  */
-export function planBootstrap(sources: PlanSources, assumed: Observed): BootstrapPlan {
+export function planBootstrap(sources: PlanSources): BootstrapPlan {
   if (!hasStoredTrace(sources) && looksNew(sources)) {
     // An update cannot read Pulumi's state, so its preview may have found a trace that it misses.
     const isConfirmed = sources.confirmed.every(({ bootstraps }) => bootstraps);
     const [first] = sources.declared.cluster.controlPlane;
-    return { bootstrapsOn: isConfirmed ? first?.hostname : undefined, warnings: [] };
+    return { bootstrapsOn: isConfirmed ? first?.hostname : undefined };
   }
-  return { warnings: warnOfLostData({ ...sources, observed: assumed }) };
+  return {};
 }
 
 /** Whether an etcd snapshot or Pulumi's state shows that the cluster has been bootstrapped. */
@@ -49,15 +46,18 @@ function looksNew(sources: PlanSources): boolean {
 }
 
 /** Warns if no control plane node of a cluster that has existed still has its etcd data. */
-function warnOfLostData(sources: PlanSources): string[] {
+export function warnOfLostData(sources: PlanSources): Finding[] {
   if (!controlPlaneOf(sources).every(hasNoEtcdData)) return [];
   const joined = listJoined(sources);
   if (joined.length === 0 && !hasStoredTrace(sources)) return [];
   const evidence =
     joined.length > 0 ? describeJoinedWorkers(joined) : "this cluster existed before";
   return [
-    `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
-      `pulumi up will fail. See ${runbook.lostCluster}`,
+    warning(
+      `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
+        `pulumi up will fail. See ${runbook.lostCluster}`,
+      { action: "restore", snapshot: sources.snapshotPath },
+    ),
   ];
 }
 

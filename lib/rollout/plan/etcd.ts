@@ -34,10 +34,10 @@ export function findEtcdMembers(
  */
 export function findQuorumWarnings({ cluster }: Declared, { api, nodes }: Observed): Finding[] {
   if (api.state === "ready" || ![...nodes.values()].some(mayHaveJoined)) return [];
-  const isAbsent = ({ hostname }: NodeRef) => nodes.get(hostname)?.state === "unreachable";
-  const hostnames = findMissingQuorum(cluster.controlPlane, isAbsent).map(
-    ({ hostname }) => hostname,
-  );
+  const isAbsent = ({ hostname }: NodeRef) => !mayHaveJoined(nodes.get(hostname));
+  const hostnames = findMissingQuorum(cluster.controlPlane, isAbsent)
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => nodes.get(hostname)?.state === "unreachable");
   const message = `etcd has no quorum without ${hostnames.join(", ")}, so pausing does not help`;
   return hostnames.length > 0 ? [warning(message, switchOn(hostnames))] : [];
 }

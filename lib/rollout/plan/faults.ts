@@ -2,11 +2,11 @@
 
 import { faultsOf } from "../health/verification.ts";
 import { type Condition, failing, isBroken, messagesOf } from "../model/conditions.ts";
-import type { NodeRef } from "../model/declared.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { healthBeforeChangeOf } from "../model/node-state.ts";
-import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
-import type { Remedy } from "../stop/remedy.ts";
+import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
+import { type Remedy, repair } from "../stop/remedy.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
 
 /** Lists the observed conditions that show a node to be broken, or that fail its verification. */
@@ -31,24 +31,32 @@ export function findBrokenNodes(
   const { observed } = inputs;
   return nodes.flatMap((node) => {
     const { hostname } = node;
-    const faults = observedFaultsOf(node, inputs).filter((fault) => isBroken([fault]));
+    // During an outage, which the diagnosis explains, even an intact control plane node looks broken.
+    const isInOutage = isControlPlane(node) && observed.api.state !== "ready";
+    const faults = observedFaultsOf(node, inputs).filter(
+      (fault) => isBroken([fault]) && (!isInOutage || fault.isPermanent),
+    );
     // A node cannot work before it has joined the cluster.
     const isInCluster = nodeObjectOf(observed, node) || mayHaveJoined(observed.nodes.get(hostname));
     if (faults.length === 0 || !isInCluster) return [];
 
-    const hostnames = [hostname];
-    const remedies: Remedy[] = [
-      {
-        action: "repair",
-        instruction: "If the problem persists, repair the node. phoebe status shows the cause.",
-      },
-    ];
-    // Removing a member needs the other members to have quorum, which a working API proves.
-    if (faults.some(({ subject }) => subject.part === "etcd") && observed.api.state === "ready")
-      remedies.push({ action: "remove-node", because: "beyond-repair", hostnames });
     return aboutNodes(
-      hostnames,
-      warning(`it is broken: ${messagesOf(faults).join("; ")}`, ...remedies),
+      [hostname],
+      warning(
+        `it is broken: ${messagesOf(faults).join("; ")}`,
+        repair("If the problem persists, repair the node. phoebe status shows the cause."),
+        ...adviseOnMember(node, faults, observed),
+      ),
     );
   });
 }
+
+/** Advises replacing a node whose etcd fails, if a working API proves that there is quorum. */
+export const adviseOnMember = (
+  { hostname }: Pick<NodeRef, "hostname">,
+  faults: readonly Condition[],
+  { api }: Observed,
+): Remedy[] =>
+  api.state === "ready" && failing(faults).some(({ subject }) => subject.part === "etcd")
+    ? [{ action: "remove-node", because: "beyond-repair", hostnames: [hostname] }]
+    : [];

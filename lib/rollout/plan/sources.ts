@@ -8,6 +8,7 @@ import type { PreflightResult, ReleaseChange } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
+import type { Symptoms } from "../observe/symptoms.ts";
 import type { RejectedConfig } from "./dry-run.ts";
 import type { Limits } from "./limits.ts";
 
@@ -21,8 +22,13 @@ export interface PlanSources {
   readonly confirmed: readonly Limits[];
   /** The age of the newest etcd snapshot. If it is `recent`, an upgrade takes no new snapshot. */
   readonly snapshot: "none" | "old" | "recent";
+  /** The file of the newest etcd snapshot. */
+  readonly snapshotPath?: string;
   /** The state of the nodes and of the Kubernetes API. */
   readonly observed: Observed;
+  readonly symptoms?: Symptoms;
+  /** The nodes whose faults `phoebe status` lists itself, so that its plan does not repeat them. */
+  readonly explainedNodes?: readonly string[];
   /** Further facts, which are only read if `observed` shows that there is work. */
   readonly workFacts?: WorkFacts;
   /** The YAML of the schematics that nodes run and the stack does not declare, by ID. */

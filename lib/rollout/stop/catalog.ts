@@ -27,6 +27,7 @@ export const runbook = {
   drift: docLink("guides/troubleshoot.md#a-node-has-drifted"),
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
   replace: docLink("guides/add-or-replace-a-node.md#replace-a-node"),
+  reinstall: docLink("guides/add-or-replace-a-node.md#reinstall-a-running-node"),
   wipe: docLink("guides/add-or-replace-a-node.md#what-a-wipe-destroys"),
   endpoint: docLink("guides/edit-the-machine-config.md#change-the-endpoint"),
   goBack: docLink("guides/upgrade.md#go-back"),
@@ -64,11 +65,15 @@ const forNodes = (hostnames: readonly string[], ...remedies: Remedy[]) =>
 export const switchOn = (hostnames: readonly string[]) =>
   repair(`Bring ${hostnames.join(", ") || "the node"} back online.`);
 
-/** The advice for a node that answers at another address than the declared one. */
-export const correctAddress = (hostname: string, address: string) =>
+/** The advice for a node that no longer has its declared address, and answers at another one. */
+export const correctAddress = (hostname: string, address: string, hasStaticAddress = false) =>
   edit(
-    `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give the ` +
-      "node its declared address again.",
+    hasStaticAddress
+      ? `No link of ${hostname} has its static address, as after a change of the network card. ` +
+          `Select the new link with talosctl -e ${address} -n ${address} edit machineconfig. ` +
+          "Then make the same change in the node's patch, update its pin, and run pulumi up."
+      : `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give ` +
+          "the node its declared address again.",
   );
 
 /** The advice for a node that has not answered since its upgrade. Talos keeps the previous system. */
@@ -79,6 +84,29 @@ export const bootPreviousEntry = (hostname: string) =>
       "next run upgrades the node again. After a minor upgrade of the whole control plane, etcd " +
       "may start only with the newer entry.",
   );
+
+/** What each of etcd's alarms means, and how to end it. */
+export const etcdAlarms = {
+  NOSPACE: {
+    message: "etcd is out of space (alarm NOSPACE), and rejects every write",
+    remedies: [
+      repair(
+        "Run talosctl -n <ip> etcd defrag for one control plane node at a time, and then " +
+          "talosctl -n <ip> etcd alarm disarm. If the alarm returns, raise the quota: see " +
+          `${runbook.etcd}.`,
+      ),
+    ],
+  },
+  CORRUPT: {
+    message: "etcd has found damaged data (alarm CORRUPT), and rejects every write",
+    remedies: [
+      command(
+        "Run phoebe restore --replace with a snapshot from before the damage. See " +
+          `${runbook.lostCluster}.`,
+      ),
+    ],
+  },
+};
 
 const checkApi = repair(
   "Check the control plane nodes, and this computer's connection to their port 6443.",
@@ -150,6 +178,8 @@ const waits = {
     topic: "api",
   }),
   "etcd-unavailable": () => ({ remedies: [checkEtcd, fix, restore], topic: "etcd" }),
+  // The advice depends on the alarm (`etcdAlarms`).
+  "etcd-alarm": () => ({ remedies: [] }),
   "etcd-not-starting": () => ({ remedies: [checkEtcd, fix], topic: "etcd" }),
   // If no member is named, etcd could not even list its members.
   "etcd-member-unhealthy": ({ hostnames }) => ({

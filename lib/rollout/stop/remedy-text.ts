@@ -82,9 +82,7 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
     case "remove-node":
       return [describeRemoval(remedy.hostnames, remedy.because)];
     case "restore":
-      return [
-        `If etcd has permanently lost its quorum or its data, run phoebe restore ${remedy.snapshot ?? "<snapshot>"}.`,
-      ];
+      return [describeRestore(remedy)];
     case "erase-data":
       return remedy.in === "entry"
         ? [
@@ -106,6 +104,19 @@ const quoted = (word: string) =>
 const describePin = ({ version, hostnames }: NonNullable<Revert["kept"]>) =>
   `set talosVersion: ${version} for ${hostnames.join(", ")} in phoebe:nodes`;
 
+function describeRestore({
+  snapshot,
+  survivors = [],
+}: Extract<Remedy, { action: "restore" }>): string {
+  const lead = "If etcd has permanently lost its quorum or its data, run";
+  if (survivors.length === 0) return `${lead} phoebe restore ${snapshot ?? "<snapshot>"}.`;
+  const older = snapshot ? ` If the backup fails, run phoebe restore ${snapshot} instead.` : "";
+  return (
+    `${lead} phoebe backup, which saves the data that is left on ${survivors.join(" or ")}, ` +
+    `and then phoebe restore with the file that it prints.${older}`
+  );
+}
+
 function describeRemoval(hostnames: readonly string[], because: RemovalReason): string {
   const [nodes, [first = "<hostname>"]] = [hostnames.join(" or "), hostnames];
   const remove = `phoebe remove-node ${hostnames.length > 1 ? "<hostname>" : first}`;
@@ -118,12 +129,13 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
     case "waiting-to-join":
       return (
         `If another member is waiting to join too, remove ${nodes} from the stack file, run ` +
-        `${remove} --lost, and add it again later.`
+        `${remove} --lost, and add it again later with a higher generation.`
       );
     case "beyond-repair":
       return (
         `If ${nodes} cannot be repaired, for example because its etcd data is corrupt, remove ` +
-        `it from the stack file, run ${remove} --reset, and add it again.`
+        `it from the stack file, run ${remove} --reset, and add it again with a higher ` +
+        "generation."
       );
     case "undeclared":
       return `To remove ${nodes} instead, run ${remove} --reset, or --lost if the machine is gone.`;

@@ -84,7 +84,12 @@ export type Remedy =
   | { readonly action: "reinstall"; readonly address: string; readonly generation?: number }
   | { readonly action: "wipe-disk"; readonly command: string }
   | ({ readonly action: "remove-node"; readonly because: RemovalReason } & OfNodes)
-  | { readonly action: "restore"; readonly snapshot?: string }
+  /** `survivors` are the hostnames of the members whose data is newer than any snapshot. */
+  | {
+      readonly action: "restore";
+      readonly snapshot?: string;
+      readonly survivors?: readonly string[];
+    }
   | { readonly action: "command"; readonly instruction: string }
   | {
       readonly action: "erase-data";

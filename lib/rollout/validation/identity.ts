@@ -9,6 +9,7 @@ import { blocker, type Finding, refusal } from "../model/finding.ts";
 import { findNode, findUndeclaredNodes, nodeNameOf } from "../model/node-names.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
+import { runbook } from "../stop/catalog.ts";
 import { command, edit, type Remedy } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
 import { warnOfStaleDhcpLease } from "./addresses.ts";
@@ -79,7 +80,9 @@ export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): Findi
       "node-name",
       `its Node is named ${running}, but the declared config would rename it to ` +
         `${nodeNameOf(node)}`,
-      edit("Keep the kubelet's current hostname-override, or remove the node and add it again."),
+      edit(
+        `Keep the kubelet's current hostname-override, or reinstall the node: see ${runbook.reinstall}.`,
+      ),
     ),
   ];
 }

@@ -27,7 +27,7 @@ import { truncate } from "../../util/redact.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { ObservedNetwork } from "../observe/machine-facts.ts";
-import { edit, repair } from "../stop/remedy.ts";
+import { edit, type Remedy, repair } from "../stop/remedy.ts";
 
 /**
  * Checks that a machine has the links that its config names. A patch for several hardware models
@@ -74,7 +74,12 @@ export function checkLinks(
       use.carriers?.every(({ linkState }) => !linkState),
   );
   return [
-    ...reportMissingLinks(incomplete, links, checkOf),
+    ...reportMissingLinks(
+      incomplete,
+      links,
+      checkOf,
+      active ? edit("Correct the patch.") : defineLink,
+    ),
     ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
       warning(`the link ${name} has no carrier`, repair("Check its cable, or use another link.")),
     ),
@@ -86,6 +91,13 @@ export function checkLinks(
     ),
   ];
 }
+
+/** In a stack from `phoebe init`, each node's own patch names the link that shared patches use. */
+const defineLink = edit(
+  "If the other nodes define that link in their own patch, such as nodes/<hostname>/network.yaml, " +
+    "copy it for this node, and change its MAC address and any static address. Otherwise correct " +
+    "the patch that uses the link.",
+);
 
 const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
 
@@ -100,8 +112,8 @@ function reportMissingLinks(
   uses: readonly LinkUse[],
   links: ObservedNetwork["links"],
   checkOf: (uses: readonly LinkUse[]) => CheckName | undefined,
+  fix: Remedy,
 ): Finding[] {
-  const fix = edit("Correct the patch.");
   return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(
     ([message, group]) => {
       const check = checkOf(group);

@@ -12,6 +12,7 @@ import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
+import { runbook } from "../stop/catalog.ts";
 import { edit, repair } from "../stop/remedy.ts";
 import { moveGuide } from "./addresses.ts";
 
@@ -130,12 +131,29 @@ export function findVolumeFormatChanges(active: string, declared: string): Findi
   ];
 }
 
+/** Says what it takes to change a volume's size or disk. See grow.go, beside Talos's format.go. */
 function findProvisioningWarnings(active: string, declared: string): Finding[] {
-  return changedVolumes(active, declared, "volumeProvisioning").map(({ id }) =>
-    warning(
-      `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
-    ),
-  );
+  const before = readByDocument(documentsIn(active), "volumeProvisioning");
+  // Talos's own volumes exist without a document.
+  const isSystemVolume = (id: string) => /^[A-Z]/.test(volumeIdOf(id));
+  return [...readByDocument(documentsIn(declared), "volumeProvisioning")]
+    .filter(([id]) => before.has(id) || isSystemVolume(id))
+    .filter(([id, provisioning]) => !isDeepStrictEqual(before.get(id), provisioning))
+    .map(([id, provisioning]) => {
+      const grows = valueAt(provisioning, "grow") ?? volumeIdOf(id) === "EPHEMERAL";
+      return warning(
+        `the provisioning of ${id} changes, but applying it neither moves nor resizes an existing volume`,
+        edit(
+          `To grow the volume into free space right behind it, ${grows ? "" : "set grow: true, and "}` +
+            "run phoebe reboot after pulumi up.",
+        ),
+        edit(
+          isSystemVolume(id)
+            ? `To shrink or move it, reinstall the node: see ${runbook.reinstall}.`
+            : "To shrink or move it, declare a new volume, and copy the data.",
+        ),
+      );
+    });
 }
 
 const defaultKubePrismPort = 7445;

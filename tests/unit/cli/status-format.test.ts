@@ -6,8 +6,16 @@ import { registerSecrets } from "../../../lib/util/redact.ts";
 const words = (count: number) => Array(count).fill("word").join(" ");
 
 function screenFor(message: string, wraps: boolean): string {
-  const plan = { prevented: { refusals: [{ message, hostnames: [], remedies: [] }] } };
-  const status = { nodes: [], releases: [], problems: [], flux: [], plan };
+  const plan = { prevented: { blocked: [], refusals: [{ message, hostnames: [], remedies: [] }] } };
+  const status = {
+    nodes: [],
+    releases: [],
+    problems: [],
+    diagnosis: [],
+    remedies: [],
+    flux: [],
+    plan,
+  };
   return formatStatus(status as unknown as StackStatus, undefined, wraps).join("\n");
 }
 
@@ -23,3 +31,27 @@ test("a secret at the end of a wrapped line is redacted", () => {
   registerSecrets(["staple horse battery"]);
   expect(screenFor(`${words(16)} staple horse battery`, true)).not.toContain("battery");
 });
+
+const worker = { hostname: "w1", state: "configured", kubernetes: "Ready", problems: [] };
+
+test.each<[object, verdict: string, next: string]>([
+  [{}, "differs from your files", "pulumi up"],
+  [{ rollout: "halted" }, "is halted", "undo your edit"],
+  [{ rollout: "unfinished", lease: { isOverdue: false } }, "A run is changing", "--watch"],
+  [{ rollout: "unfinished", lease: { isOverdue: true } }, "is unfinished", "pulumi up"],
+  [{ nodes: [{ ...worker, problems: ["it is cordoned"] }] }, "needs attention", "troubleshoot.md"],
+  [{ nodes: [{ ...worker, kubernetes: "no API" }] }, "API is down", "first step above"],
+  [{ verdict: "unknown", nodes: [{ ...worker, state: "unreachable" }] }, "from w1", "connection"],
+])(
+  "a status with %j opens with a verdict, and ends with the next step",
+  (fields, verdict, next) => {
+    const empty = { nodes: [], releases: [], problems: [], diagnosis: [], remedies: [], flux: [] };
+    const lines = formatStatus({
+      ...empty,
+      verdict: "different",
+      ...fields,
+    } as unknown as StackStatus);
+    expect(lines[0]).toContain(verdict);
+    expect(lines.at(-1)).toContain(next);
+  },
+);

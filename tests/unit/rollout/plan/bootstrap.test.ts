@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { planBootstrap } from "../../../../lib/rollout/plan/bootstrap.ts";
+import { planBootstrap, warnOfLostData } from "../../../../lib/rollout/plan/bootstrap.ts";
 
 const [blank, silent, unsure] = ["maintenance", "unreachable", "configured"].map((state) => ({
   state,
@@ -13,8 +13,8 @@ const observe = (c1 = blank, w1 = blank, api = "down") => ({
 function outcomeOf(sources: object, assumed: object) {
   const declared = { cluster: { controlPlane: [{ hostname: "c1" }] } };
   const all = { declared, snapshot: "none", confirmed: [], ...sources };
-  const { bootstrapsOn, warnings } = planBootstrap(all as never, assumed as never);
-  if (bootstrapsOn) return "bootstraps";
+  if (planBootstrap(all as never).bootstrapsOn) return "bootstraps";
+  const warnings = warnOfLostData({ ...all, observed: assumed } as never);
   return warnings.length > 0 ? "warns" : "does nothing";
 }
 

@@ -1,0 +1,80 @@
+/** The first and the last line of `phoebe status`. */
+import { runbook } from "../../lib/rollout/stop/catalog.ts";
+import { docLink } from "../../lib/util/paths.ts";
+import { abbreviate } from "../../lib/util/strings.ts";
+import type { StackStatus } from "./read.ts";
+
+interface Summary {
+  readonly verdict: string;
+  /** Completes "Next: ". Absent if there is nothing to do. */
+  readonly next?: string;
+}
+
+const followAdvice = "take the first step above that applies to you.";
+
+/**
+ * Says in one sentence what matters most about a cluster, and what to do next.
+ *
+ * @param option - The `--stack` option that a suggested command has to repeat, or "".
+ */
+export function summarize(status: StackStatus, option: string): Summary {
+  const { lease, rollout, plan } = status;
+  const up = `pulumi up${option}`;
+  if (lease && !lease.isOverdue) {
+    const next = `wait for that run. To follow it, run phoebe status --watch${option}.`;
+    return { verdict: "A run is changing the cluster.", next };
+  }
+  const isPrevented = plan && plan.prevented.refusals.length + plan.prevented.blocked.length > 0;
+  if (!isPrevented && plan?.work.isNewCluster && plan.work.bootstrapsOn)
+    return { verdict: "No node runs a cluster yet.", next: `to create a new one, run ${up}.` };
+  const outage = summarizeOutage(status);
+  if (outage) return outage;
+  if (isPrevented)
+    return { verdict: "A problem keeps pulumi up from succeeding.", next: followAdvice };
+  if (rollout === "halted")
+    return {
+      verdict: "A rollout is halted.",
+      next: `undo your edit or fix the cause, and run ${up}.`,
+    };
+  if (rollout) return { verdict: "A rollout is unfinished.", next: `to continue it, run ${up}.` };
+  return summarizeHealth(status, up);
+}
+
+/** Summarizes a cluster that is down, or that has not answered in full. */
+function summarizeOutage({ verdict, nodes, diagnosis }: StackStatus): Summary | undefined {
+  const lacksApi = nodes.some(({ kubernetes }) => kubernetes === "no API");
+  if (lacksApi) return { verdict: "The Kubernetes API is down.", next: followAdvice };
+  if (verdict !== "unknown") return undefined;
+  const silent = nodes.filter(({ state, paused }) => state === "unreachable" && !paused);
+  if (silent.length > 0) {
+    return {
+      verdict: `There is no answer from ${abbreviate(silent.map(({ hostname }) => hostname))}.`,
+      next: `check the machines, and your connection to them. See ${runbook.unreachable}.`,
+    };
+  }
+  return {
+    verdict: "A part of the cluster's state cannot be read.",
+    next: diagnosis.length > 0 ? followAdvice : "resolve any error above, and try again.",
+  };
+}
+
+function summarizeHealth(status: StackStatus, up: string): Summary {
+  const { nodes, releases, problems, diagnosis, flux } = status;
+  if (status.verdict === "as declared") {
+    const exception = nodes.some(({ paused }) => paused) ? "Apart from paused nodes, the" : "The";
+    return { verdict: `${exception} nodes are healthy, and the cluster matches your files.` };
+  }
+  const verdict = "The cluster needs attention.";
+  if (diagnosis.length > 0) return { verdict, next: followAdvice };
+  const hasProblems =
+    problems.length > 0 ||
+    nodes.some((node) => !node.paused && node.problems.length > 0) ||
+    releases.some(({ state }) => ["failed", "incomplete", "not ready"].includes(state)) ||
+    flux.some(({ state }) => state === "failing");
+  if (hasProblems)
+    return {
+      verdict,
+      next: `if the problems above persist, see ${docLink("guides/troubleshoot.md")}.`,
+    };
+  return { verdict: "The cluster differs from your files.", next: `to apply them, run ${up}.` };
+}
