@@ -57,7 +57,7 @@ export async function readStackStatus(
     kubeNodes: observed.api.state === "ready" ? observed.api.nodes : [],
     allow: allowedIn(context),
     unverified: planned.plan.work.unverifiedReleases,
-    now: context.clock.now(),
+    now: context.clusterClock.now(),
   };
   const releases = await Promise.all(
     stack.releases.map((each) => readReleaseStatus(api, each, scope)),

@@ -349,7 +349,7 @@ async function checkApiServers(
   context: ReadContext,
   members: readonly NodeSpec[],
 ): Promise<Condition[]> {
-  const now = context.clock.now();
+  const now = context.clusterClock.now();
   const ask = async (node: NodeSpec) => {
     const api = await readyApiServer(context, node.address);
     const crashLoops = (await context.talos.controlPlaneContainers(node.address))

@@ -49,6 +49,8 @@ test.each([
   "an API server that crashed after %i s, and is Ready for %i s, gives the verdict %s",
   async (ran, age, verdict) => {
     const sim = await smallCluster();
+    // This computer's clock must not count as uptime.
+    sim.cluster.clockErrors.ada = 600;
     const name = "kube-apiserver";
     const [startedAt, finishedAt] = [ran + age, age].map((ago) =>
       timestamp(sim.cluster.scheduler.now - ago),
