@@ -24,6 +24,7 @@ import {
 } from "./helpers.ts";
 import { secretMarker } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
+import { timestamp } from "./model/storage.ts";
 import { planRun } from "./plan-run.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -61,6 +62,11 @@ async function withBlankDisks(...hostnames: string[]) {
   return sim;
 }
 
+function startEtcdAgo({ cluster }: Simulation, seconds: number): void {
+  const etcd = timestamp(cluster.scheduler.now - seconds);
+  rewriteTalos("serviceStarts", (starts) => ({ ...starts, etcd }));
+}
+
 const backUp = (sim: Simulation, verify = async (_file: string) => {}) =>
   answerOf(sim, (context) => backUpEtcd(context, verify));
 
@@ -92,7 +98,10 @@ describe("a lost quorum", () => {
     sim.cluster.snapshots.length = 0;
     let hangs = true;
     rewriteTalos("etcdStatuses", (statuses) => (hangs ? throwing(noAnswer)() : statuses));
-    rewriteService(sim.machine("c2"), "etcd", { failingSeconds: 200 });
+    rewriteTalos("machineStatuses", (all) =>
+      all.map((each) => (hangs ? { ...each, stage: "booting" } : each)),
+    );
+    startEtcdAgo(sim, 200);
     await expectEverywhere(sim, "the data that is left on c2");
 
     const requests = recordCalls(sim, /^snapshotEtcd/);
@@ -182,7 +191,8 @@ describe("no restore is advised", () => {
     const c1 = sim.machine("c1");
     rewriteMachineStatus(c1, { stage: "booting" });
     rewriteEtcdStatus(c1, { leaderId: undefined });
-    rewriteService(c1, "etcd", { healthy: false, failing: true, failingSeconds: 60 });
+    rewriteService(c1, "etcd", { healthy: false, failing: true });
+    startEtcdAgo(sim, 60);
     expect(JSON.stringify(await look(sim))).not.toContain("restore");
   });
 

@@ -71,14 +71,17 @@ async function readWorkingEtcd(context: ReadContext, member: RunningNode | undef
 
 async function readEachMember(context: ReadContext, members: readonly RunningNode[]) {
   const read = async ({ node, observedNode: { details } }: RunningNode) => {
-    const [status, services = []] = await Promise.all([
+    const now = context.clusterClock.now();
+    const [status, services = [], starts] = await Promise.all([
       readEtcdStatus(context, node),
       orUnknown(context.talos.services(node.address)),
+      orUnknown(context.talos.serviceStarts(node.address)),
     ]);
     const { state, failing, failingSeconds = 0 } = etcdServiceIn(services);
     const hasBooted = !isFailing(details?.conditions ?? [], "MachineRunning");
     // An etcd that has started without quorum answers no request, and its node keeps booting.
-    const isStuck = state === "Running" && failing && failingSeconds >= etcdStartSeconds;
+    const seconds = hasBooted ? failingSeconds : now - Date.parse(starts?.etcd ?? "") / 1000;
+    const isStuck = state === "Running" && failing && seconds >= etcdStartSeconds;
     const isLeaderless = !status?.leaderId && ((status && hasBooted) || isStuck);
     return { status, leaderless: isLeaderless ? [node.hostname] : [] };
   };
