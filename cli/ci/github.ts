@@ -35,12 +35,19 @@ export function currentRepository(): Repository {
 
   const api = new Client({ baseUrl, auth, request: { fetch: fetchWholeResponse } });
   api.hook.wrap("request", (send, options) => {
+    const request = api.request.endpoint(options);
+    // The URL of a further page comes from an answer, and must not take the token elsewhere.
+    if (new URL(request.url).origin !== new URL(baseUrl).origin)
+      throw new UserError(`GitHub's API refers to ${request.url}, which is not at ${baseUrl}.`);
     const sendOnce = async () => {
-      try {
-        return await send(options);
-      } catch (error) {
-        throw explainFailedRequest(error as RequestFailure, api.request.endpoint(options));
-      }
+      const response = await Promise.resolve(send(options)).catch((error: RequestFailure) => {
+        throw explainFailedRequest(error, request);
+      });
+      // Octokit would take an empty answer for an empty list.
+      const isList = options.method === "GET" && !request.url.endsWith("/zip");
+      if (isList && ![Object, Array].includes(response.data?.constructor))
+        throw new TransferError(`The answer to ${request.url} is not JSON. Try again later.`);
+      return response;
     };
     // A POST may take effect although it fails, so only its caller can repeat it.
     return options.method === "POST" ? sendOnce() : withRetries(sendOnce);

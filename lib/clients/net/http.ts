@@ -80,8 +80,12 @@ async function fetchWithProxy(input: string | URL | Request, init?: RequestInit)
 
   const response = await undici
     .fetch(url, { method, headers, body, redirect, signal, dispatcher })
-    // The error itself only says "fetch failed".
-    .catch((error) => Promise.reject(error.cause?.message ? error.cause : error));
+    .catch((error) => {
+      // The error itself only says "fetch failed". undici gives no reason for the status 407.
+      if (error.cause?.message === "")
+        throw new Error("the proxy may have refused your login: check HTTP_PROXY");
+      throw error.cause?.message ? error.cause : error;
+    });
   const { status, statusText } = response;
   const copy = new Response(response.body, { status, statusText, headers: [...response.headers] });
   // undici cancels an unread body once its response is garbage-collected, so the copy refers to it.

@@ -57,6 +57,21 @@ test.each([
   expect(writes).toEqual([expected]);
 });
 
+test.each([
+  ["application/json", ""],
+  ["application/octet-stream", ""],
+  ["text/html", "<p>Please log in"],
+])("an answer of the type %s without a list is not an empty list", async (type, body) => {
+  await serve({ GET: [(response) => response.setHeader("content-type", type).end(body)] });
+  await expect(findPull()).rejects.toThrow("is not JSON");
+});
+
+test("the token does not follow a link to another server", async () => {
+  const link = '<http://127.0.0.1:1/more>; rel="next"';
+  await serve({ GET: [(response) => response.writeHead(200, { ...asJson, link }).end("[]")] });
+  await expect(findPull()).rejects.toThrow("refers to http://127.0.0.1:1/more");
+});
+
 describe.each<[string, Answer]>([
   ["a 502", fails(502)],
   ["a 429", fails(429)],

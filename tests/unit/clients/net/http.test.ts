@@ -44,6 +44,11 @@ describe.each(["socks5", "http"])("through a %s proxy", (scheme) => {
     expect([response.url, await response.text()]).toEqual([`${url}/new`, "schematic"]);
   });
 
+  test("a demand for a login is explained", async () => {
+    const url = await serve((_, answer) => answer.writeHead(407).end());
+    await expect(httpFetch(url)).rejects.toThrow("refused your login");
+  });
+
   test("a compressed response is decoded", async () => {
     const url = await serve((_, answer) =>
       answer.setHeader("content-encoding", "gzip").end(gzipSync("content")),
