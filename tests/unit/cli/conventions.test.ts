@@ -156,7 +156,7 @@ test("a Ctrl-C that npx delivers twice still lets a command clean up", async () 
 });
 
 test.each([
-  ["phoebe up", "run pulumi up"],
+  ["phoebe apply", "run pulumi up"],
   ["phoebe apply --stack home", "run pulumi up"],
   ["phoebe plan", "run pulumi preview"],
   ["phoebe upgrade --to v1.14.8", "in the stack file, then run pulumi up"],

@@ -14,7 +14,7 @@ import { Simulation } from "../../../simulation/simulation.ts";
 import { sourcesOf, upgrade } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../lib/operations/preview-file.ts");
-vi.mock("../../../../lib/clients/pulumi-process.ts", () => ({ findPulumiProcess: () => ({}) }));
+vi.mock("../../../../lib/clients/pulumi-process.ts", () => ({ findUserCommand: () => ({}) }));
 vi.mock("../../../../lib/operations/binding.ts", async (original) => ({
   ...(await original<object>()),
   digestInputs: () => ({ "node c1": "same" }),

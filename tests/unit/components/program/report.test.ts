@@ -3,7 +3,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { expect, test, vi } from "vitest";
 import { log, throwForPulumi } from "../../../../components/program/log.ts";
 import { reportPreview } from "../../../../components/program/report.ts";
-import { findPulumiProcess, type ProcessInfo } from "../../../../lib/clients/pulumi-process.ts";
+import { findUserCommand, type ProcessInfo } from "../../../../lib/clients/pulumi-process.ts";
 import type { PlannedStack } from "../../../../lib/operations/plan-stack.ts";
 import { Simulation } from "../../../simulation/simulation.ts";
 import { sourcesOf } from "../../rollout/plan/plans.ts";
@@ -20,7 +20,7 @@ test.each([
 ])("pulumi %s %s", async (subcommand, _, createsMachines, reporter) => {
   vi.clearAllMocks();
   await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "home", true);
-  vi.mocked(findPulumiProcess).mockReturnValue({ subcommand } as ProcessInfo);
+  vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
   const observed = {
     nodes: new Map([["c1", { state: "unreachable", reason: "timeout" } as const]]),
     api: { state: "unknown", reason: "timeout" } as const,
