@@ -25,7 +25,7 @@ export function summarize(status: StackStatus, option: string): Summary {
     return { verdict: "A run is changing the cluster.", next };
   }
   const isPrevented = plan && plan.prevented.refusals.length + plan.prevented.blocked.length > 0;
-  if (!isPrevented && plan?.work.isNewCluster && plan.work.bootstrapsOn)
+  if (!isPrevented && plan?.work.bootstrapsOn)
     return { verdict: "No node runs a cluster yet.", next: `to create a new one, run ${up}.` };
   const outage = summarizeOutage(status);
   if (outage) return outage;

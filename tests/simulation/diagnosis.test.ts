@@ -141,6 +141,34 @@ describe("a lost quorum", () => {
     expect((await look(sim)).preview).not.toContain("rescued-c3");
   });
 
+  test("after an interrupted restore names no file that the restore has rescued", async () => {
+    const sim = await Simulation.running();
+    sim.after("reset c3", () => sim.kill());
+    await sim.restore({ replace: true });
+    sim.wait(200);
+    const { preview } = await look(sim);
+    expect(preview).toContain("If a restore was interrupted, run the same command again");
+    expect(preview).not.toContain("rescued");
+  });
+
+  test.each([[[]], [["c3"]]])(
+    "with damaged data and blank disks on %j asks for the member that is off",
+    async (blank) => {
+      const sim = await withBlankDisks(...blank);
+      sim.inject("etcdDown", "c1");
+      sim.inject("powerOff", "c2");
+      sim.wait(200);
+      const { status } = await look(sim);
+      expect(status).toContain("Bring c2 back");
+      expect(status).not.toContain("restore");
+    },
+  );
+
+  test("with every machine in maintenance mode suspects the boot order first", async () => {
+    const { status } = await look(await withBlankDisks("c1", "c2", "c3"));
+    expect(status).toMatch(/boot order.*phoebe restore/s);
+  });
+
   test("with every disk blank names the restore", async () => {
     await expectEverywhere(
       await withBlankDisks("c1", "c2", "c3"),
@@ -154,6 +182,19 @@ describe("a lost quorum", () => {
     const { screens } = await expectEverywhere(sim, "no quorum without c2", "Bring c2 back");
     expect(screens).not.toContain("restore");
   });
+});
+
+test("the status after an interrupted bring-up says to run pulumi up", async () => {
+  const sim = new Simulation();
+  sim.before("bootstrap", () => sim.kill());
+  await sim.up();
+  expect((await look(sim)).status).toMatch(/Next: .* run pulumi up/);
+});
+
+test("one failed health check of etcd is no reason to erase its node", async () => {
+  const sim = await Simulation.running();
+  rewriteService(sim.machine("c2"), "etcd", { healthy: false, failing: true, failingSeconds: 3 });
+  expect((await look(sim)).status).not.toContain("remove-node");
 });
 
 describe("no restore is advised", () => {
@@ -296,7 +337,7 @@ test("members whose entries are deleted have to stay on until they are removed",
 
   for (const hostname of deleted) sim.inject("powerOff", hostname);
   sim.wait(120);
-  const { screens } = await expectEverywhere(sim, "switch that machine on");
+  const { screens } = await expectEverywhere(sim, "no longer declared, switch it on");
   expect(screens).not.toContain("restore");
 
   sim.heal();

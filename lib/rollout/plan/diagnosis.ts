@@ -18,8 +18,8 @@ import { findMissingQuorum } from "../observe/etcd-rules.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 import { runningNodes } from "../observe/running.ts";
 import { etcdAlarms, runbook } from "../stop/catalog.ts";
-import { edit, type Remedy, repair } from "../stop/remedy.ts";
-import { warnOfLostData } from "./bootstrap.ts";
+import { edit, repair } from "../stop/remedy.ts";
+import { adviseRestore, warnOfLostData } from "./bootstrap.ts";
 import { findQuorumWarnings } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
 
@@ -67,13 +67,20 @@ const membersIn = (sources: PlanSources, ...states: MemberState[]) =>
     .filter((node) => states.includes(memberStateOf(node, sources)))
     .map(({ hostname }) => hostname);
 
+const switchOnUndeclared = repair(
+  "If you have switched off a member that is no longer declared, switch it on.",
+);
+
 /**
  * Finds a quorum that does not return by itself. Blank machines alone do not show that, because they
  * may be new nodes beside a member that is booting.
  */
 function findLostQuorum(sources: PlanSources, actions: readonly Action[]): Finding | undefined {
-  const { declared, symptoms, snapshotPath } = sources;
+  const { declared, observed, symptoms } = sources;
   if (!symptoms || symptoms.hasLeader) return undefined;
+  // A member that is off may complete the quorum, or have the only intact data.
+  const isOff = ({ hostname }: NodeRef) => observed.nodes.get(hostname)?.state === "unreachable";
+  if (declared.cluster.controlPlane.some(isOff)) return undefined;
   const lost = membersIn(sources, "blank", "empty", "failed");
   const isLost = ({ hostname }: { hostname: string }) => lost.includes(hostname);
   const [blank, failed] = [membersIn(sources, "blank"), membersIn(sources, "failed")];
@@ -89,11 +96,8 @@ function findLostQuorum(sources: PlanSources, actions: readonly Action[]): Findi
   const cause = causes
     .flatMap(([text, hostnames]) => (hostnames.length > 0 ? `${text} ${hostnames.join(", ")}` : []))
     .join(", and ");
-  // A restore that was cancelled has saved the data of the failed members too.
-  const mayBeDamaged = failed.some((hostname) => snapshotPath?.endsWith(`-rescued-${hostname}.db`));
-  const snapshot = mayBeDamaged ? undefined : snapshotPath;
-  const remedies: Remedy[] = [{ action: "restore", snapshot, survivors }];
-  if (blank.length > 0) remedies.push({ action: "check-boot-order", hostnames: blank });
+  const remedies = adviseRestore(sources, survivors);
+  if (blank.length > 0) remedies.push(switchOnUndeclared);
   if (failed.length > 0)
     remedies.push(repair("Look for the cause in etcd's log: talosctl -n <ip> logs etcd."), {
       action: "fix",
@@ -120,7 +124,9 @@ function explainMissingApi(sources: PlanSources): Finding | undefined {
   const { api, nodes } = observed;
   const { controlPlane } = declared.cluster;
   if (api.state === "ready") return undefined;
-  const [absence] = symptoms?.hasLeader ? [] : findQuorumWarnings(declared, observed);
+  const [absence] = symptoms?.hasLeader
+    ? []
+    : findQuorumWarnings(declared, observed, membersIn(sources, "failed"));
   if (absence) {
     const ifGone = edit(`If a machine or its disk is gone, see ${runbook.etcd}.`);
     return warning(absence.message, ...absence.remedies, ifGone);
@@ -134,7 +140,7 @@ function explainMissingApi(sources: PlanSources): Finding | undefined {
     return warning(
       "etcd has no quorum, although it runs on every declared control plane node",
       wait,
-      repair("If you have deleted the entry of a control plane node, switch that machine on."),
+      switchOnUndeclared,
       repair(`Otherwise check port 2380 between the nodes, and see ${runbook.etcd}.`),
     );
   }

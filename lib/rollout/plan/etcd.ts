@@ -31,10 +31,17 @@ export function findEtcdMembers(
 /**
  * Says which unreachable nodes keep etcd from having quorum, and that they have to come back. Empty
  * if the Kubernetes API works, or if no node shows that the cluster exists.
+ *
+ * @param failed - The hostnames of the nodes whose etcd cannot start.
  */
-export function findQuorumWarnings({ cluster }: Declared, { api, nodes }: Observed): Finding[] {
+export function findQuorumWarnings(
+  { cluster }: Declared,
+  { api, nodes }: Observed,
+  failed: readonly string[] = [],
+): Finding[] {
   if (api.state === "ready" || ![...nodes.values()].some(mayHaveJoined)) return [];
-  const isAbsent = ({ hostname }: NodeRef) => !mayHaveJoined(nodes.get(hostname));
+  const isAbsent = ({ hostname }: NodeRef) =>
+    failed.includes(hostname) || !mayHaveJoined(nodes.get(hostname));
   const hostnames = findMissingQuorum(cluster.controlPlane, isAbsent)
     .map(({ hostname }) => hostname)
     .filter((hostname) => nodes.get(hostname)?.state === "unreachable");

@@ -5,6 +5,7 @@ import { type Condition, failing, isBroken, messagesOf } from "../model/conditio
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { healthBeforeChangeOf } from "../model/node-state.ts";
+import { mayBeBrief } from "../observe/node-conditions.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { type Remedy, repair } from "../stop/remedy.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
@@ -57,6 +58,7 @@ export const adviseOnMember = (
   faults: readonly Condition[],
   { api }: Observed,
 ): Remedy[] =>
-  api.state === "ready" && failing(faults).some(({ subject }) => subject.part === "etcd")
+  api.state === "ready" &&
+  failing(faults).some((fault) => fault.subject.part === "etcd" && !mayBeBrief(fault))
     ? [{ action: "remove-node", because: "beyond-repair", hostnames: [hostname] }]
     : [];

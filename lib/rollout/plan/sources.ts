@@ -22,7 +22,7 @@ export interface PlanSources {
   readonly confirmed: readonly Limits[];
   /** The age of the newest etcd snapshot. If it is `recent`, an upgrade takes no new snapshot. */
   readonly snapshot: "none" | "old" | "recent";
-  /** The file of the newest etcd snapshot. */
+  /** The file of the newest etcd snapshot, if advice may name it for a restore. */
   readonly snapshotPath?: string;
   /** The state of the nodes and of the Kubernetes API. */
   readonly observed: Observed;
