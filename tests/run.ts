@@ -16,7 +16,7 @@ import {
   toolCache,
 } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
-import { isFullRun } from "./simulation/sample.ts";
+import { isFullRun } from "./simulation/support/sample.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];

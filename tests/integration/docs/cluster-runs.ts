@@ -8,8 +8,8 @@ import { formatPlan } from "../../../lib/rollout/format/plan.ts";
 import { takeSnapshot } from "../../../lib/rollout/gates/snapshot.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
 import { project } from "../../project.ts";
-import { expectSuccess, previewText } from "../../simulation/helpers.ts";
 import type { Simulation } from "../../simulation/simulation.ts";
+import { expectSuccess, previewText } from "../../simulation/support/helpers.ts";
 import { exampleIn } from "../../unit/docs/pages.ts";
 
 /** What `phoebe backup` prints. The real store names the file, on a fixed date. */

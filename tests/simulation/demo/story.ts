@@ -2,8 +2,8 @@
 import { adaptAdvice } from "../../../cli/up/advice.ts";
 import { formatRows } from "../../../lib/rollout/progress/rows.ts";
 import { wrapRows } from "../../../lib/rollout/progress/wrap.ts";
-import { recordUp } from "../record-up.ts";
 import { Simulation } from "../simulation.ts";
+import { recordUp } from "../support/record-up.ts";
 
 /** Lines of output, and how long a terminal shows them before it goes on. */
 export interface Frame {

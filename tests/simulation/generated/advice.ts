@@ -10,10 +10,10 @@ import type { Cluster } from "../model/cluster.ts";
 import type { Machine } from "../model/machine.ts";
 import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
-import { isHarmful, undoCharts } from "../releases.ts";
 import type { Simulation } from "../simulation.ts";
-import { oneRunNamesOf } from "../stops.ts";
-import type { RunResult } from "../user.ts";
+import { isHarmful, undoCharts } from "../support/releases.ts";
+import { oneRunNamesOf } from "../support/stops.ts";
+import type { RunResult } from "../support/user.ts";
 import { badPatches, goodPatches, harmfulPatches, type Tally } from "./scenario.ts";
 
 /** A command that the user runs again after each remedy. */

@@ -5,7 +5,7 @@
 import type { Machine } from "../model/machine.ts";
 import { patchConfig } from "../model/machine-config.ts";
 import type { Simulation } from "../simulation.ts";
-import { otherSchematic, Stack, type StackNode } from "../stack.ts";
+import { otherSchematic, Stack, type StackNode } from "../support/stack.ts";
 import type { Edit, Incident } from "./scenario.ts";
 
 /** Returns the declared node at an index, which wraps around. */

@@ -6,11 +6,11 @@
 import { backupCheck } from "../model/addons.ts";
 import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
-import { addReleases, declareChart } from "../releases.ts";
 import { Simulation } from "../simulation.ts";
-import { downgradesFrom } from "../stack.ts";
-import { oneRunNamesOf } from "../stops.ts";
-import type { RunResult } from "../user.ts";
+import { addReleases, declareChart } from "../support/releases.ts";
+import { downgradesFrom } from "../support/stack.ts";
+import { oneRunNamesOf } from "../support/stops.ts";
+import type { RunResult } from "../support/user.ts";
 import { tryAnyRemedy } from "./advice.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";

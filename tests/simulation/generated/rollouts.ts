@@ -8,11 +8,17 @@ import * as fc from "fast-check";
 import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
-import { addReleases, declareChart, isHarmful, type ReleaseEdit, undoCharts } from "../releases.ts";
 import { Simulation } from "../simulation.ts";
-import { defaultTimeouts, downgradesFrom, otherSchematic } from "../stack.ts";
-import { lastingNamesOf, oneRunNamesOf } from "../stops.ts";
-import type { RunResult } from "../user.ts";
+import {
+  addReleases,
+  declareChart,
+  isHarmful,
+  type ReleaseEdit,
+  undoCharts,
+} from "../support/releases.ts";
+import { defaultTimeouts, downgradesFrom, otherSchematic } from "../support/stack.ts";
+import { lastingNamesOf, oneRunNamesOf } from "../support/stops.ts";
+import type { RunResult } from "../support/user.ts";
 import { runWithAdvice } from "./advice.ts";
 import { addQuirk, needsNodes, type Quirk, quirks } from "./quirks.ts";
 import { runningVersions } from "./recover.ts";

@@ -4,7 +4,7 @@ import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
 import { type MachineFault, machineFaults } from "../model/machine.ts";
 import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
-import type { ReleaseEdit } from "../releases.ts";
+import type { ReleaseEdit } from "../support/releases.ts";
 
 /** Patches that a healthy cluster accepts. */
 export const goodPatches: PatchName[] = [

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { availableParallelism } from "node:os";
 import { parentPort, Worker, workerData } from "node:worker_threads";
-import { isFullRun } from "../sample.ts";
+import { isFullRun } from "../support/sample.ts";
 import { type Survey, survey } from "./property.ts";
 
 /** Plays scenarios in several threads, and returns what one thread would have found. */

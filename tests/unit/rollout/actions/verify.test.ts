@@ -7,6 +7,7 @@ import {
   verifyNode,
 } from "../../../../lib/rollout/actions/verify.ts";
 import type { ConditionType } from "../../../../lib/rollout/model/conditions.ts";
+import type { Simulation } from "../../../simulation/simulation.ts";
 import {
   answerOf,
   declaredNode,
@@ -14,9 +15,8 @@ import {
   rowsOf,
   setNodeReady,
   setServiceHealth,
-} from "../../../simulation/decisions.ts";
-import { rewriteTalos, smallCluster } from "../../../simulation/helpers.ts";
-import type { Simulation } from "../../../simulation/simulation.ts";
+} from "../../../simulation/support/decisions.ts";
+import { rewriteTalos, smallCluster } from "../../../simulation/support/helpers.ts";
 
 /** Verifies w1, which was healthy and passed these probes before its change. */
 function verify(

@@ -12,6 +12,7 @@ import type { RolloutChange } from "../../../../lib/rollout/health/halt.ts";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
 import { readBaseline } from "../../../../lib/rollout/observe/baseline.ts";
 import { anyApiServer } from "../../../../lib/rollout/observe/kubernetes.ts";
+import type { Setup, Simulation } from "../../../simulation/simulation.ts";
 import {
   answerOf,
   declaredNode,
@@ -21,9 +22,8 @@ import {
   rowsOf,
   setNodeReady,
   setServiceHealth,
-} from "../../../simulation/decisions.ts";
-import { recordAsOtherRun, rewriteApi, smallCluster } from "../../../simulation/helpers.ts";
-import type { Setup, Simulation } from "../../../simulation/simulation.ts";
+} from "../../../simulation/support/decisions.ts";
+import { recordAsOtherRun, rewriteApi, smallCluster } from "../../../simulation/support/helpers.ts";
 
 const changeOf = (hostname: string, batchId = hostname): RolloutChange => ({
   kind: "config",

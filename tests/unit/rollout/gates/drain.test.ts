@@ -1,4 +1,4 @@
-/** Tests a drain's requests against a fake API server. tests/simulation/drain.test.ts has the rest. */
+/** Tests a drain's requests against a fake API server. tests/simulation/gates/drain.test.ts has the rest. */
 import { describe, expect, test } from "vitest";
 import type { RequestOptions } from "../../../../lib/clients/kubernetes/client.ts";
 import {

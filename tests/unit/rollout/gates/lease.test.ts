@@ -1,4 +1,4 @@
-/** Tests the lease's requests against a fake API server. tests/simulation/lease.test.ts has the rest. */
+/** Tests the lease's requests against a fake API server. tests/simulation/gates/lease.test.ts has the rest. */
 import { expect, test } from "vitest";
 import type { RequestOptions } from "../../../../lib/clients/kubernetes/client.ts";
 import { keepLease, renewLease } from "../../../../lib/rollout/gates/lease.ts";

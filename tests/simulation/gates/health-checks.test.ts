@@ -1,0 +1,224 @@
+/** The user's health checks, and storage drivers that nothing checks. */
+import { describe, expect, test } from "vitest";
+import {
+  doHealthChecksPass,
+  waitForHealthChecks,
+} from "../../../lib/rollout/gates/health-checks.ts";
+import { ApiError } from "../../../lib/util/errors.ts";
+import { backupCheck } from "../model/addons.ts";
+import { type Setup, Simulation } from "../simulation.ts";
+import { answerOf, declaredNode, ignoreCalls, outcomeOf, rowsOf } from "../support/decisions.ts";
+import {
+  advisedSkips,
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  recordCalls,
+  rewriteApi,
+  smallCluster,
+  throwing,
+} from "../support/helpers.ts";
+import { recordUp } from "../support/record-up.ts";
+
+const withCheck = (setup?: Setup) =>
+  smallCluster({ ...setup, stack: { healthChecks: [backupCheck], ...setup?.stack } });
+
+const oneAtATime = ["drain w1", "reboot w1", "drain w2", "reboot w2"];
+
+describe("a health check", () => {
+  test("delays a drain until it passes", async () => {
+    const sim = await withCheck();
+    sim.injectFor(400, "backupRunning");
+    sim.stack.patch("needsReboot", "w1");
+    expect(await previewText(sim)).toContain(
+      "- healthChecks[0] (Backup): false for media/photos\n",
+    );
+    expect((await converge(sim)).seconds).toBeGreaterThan(400);
+  });
+
+  test("stops the run after its timeout, and the advised skip goes on", async () => {
+    const sim = await withCheck({ stack: { healthChecks: [{ ...backupCheck, timeout: "1h" }] } });
+
+    sim.user.looksForStops = false;
+    sim.inject("backupRunning");
+    sim.stack.patch("needsReboot", "w1");
+    const run = await sim.up();
+    expectStopped(run, [
+      "health-check-fails",
+      { fact: "false for media/photos", override: "skip/checks/w1@" },
+    ]);
+    expect(run.seconds).toBeGreaterThan(3600);
+    await converge(sim, { allow: advisedSkips(run) });
+  });
+
+  test("holds back phoebe reboot", async () => {
+    const sim = await withCheck();
+    sim.inject("backupRunning");
+    expectStopped(await sim.reboot(), ["health-check-fails"]);
+  });
+
+  test("does not apply to a change without a reboot, or to a NotReady node", async () => {
+    const sim = await withCheck();
+    sim.inject("backupRunning");
+    sim.stack.patch("kubelet");
+    await converge(sim);
+    sim.injectUntil("reboot w1", "kubeletDown", "w1");
+    sim.wait(120);
+    expect((await sim.reboot("w1")).error).toBe("");
+  });
+
+  test("does not apply in bring-up", async () => {
+    const sim = new Simulation({ workers: 2, stack: { healthChecks: [backupCheck] } });
+    for (const { hostname } of sim.stack.nodes) sim.preinstallTalos(hostname);
+    sim.inject("backupRunning");
+    expect(disruptionsOf(await converge(sim))).toContain("upgrade w2");
+  });
+
+  test("is no regression if it fails after the last drain", async () => {
+    const sim = await withCheck();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.inject("backupRunning"));
+    await converge(sim);
+  });
+
+  test("is not kept failing by the cordon of a killed run", async () => {
+    const sim = await withCheck();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.kill());
+    await sim.up();
+    await converge(sim);
+  });
+
+  test("does not hide that storage degraded during its wait", async () => {
+    const sim = await withCheck({ workers: 2, storage: "longhorn" });
+
+    sim.user.looksForStops = false;
+    sim.injectFor(300, "backupRunning");
+    sim.later(200, () => sim.inject("replicaFailed", "w2"));
+    sim.stack.patch("needsReboot", "w1");
+    expectStopped(await sim.up(), ["storage-degraded"]);
+  });
+
+  test("is passed by one worker at a time", async () => {
+    const sim = await withCheck({ workers: 2, stack: { maxUnavailableWorkers: 2 } });
+    sim.stack.patch("needsReboot", "w1", "w2");
+    const run = await converge(sim);
+    expect(disruptionsOf(run)).toEqual(oneAtATime);
+    expect(run.log.join("\n")).not.toContain("waiting for the lease");
+  });
+});
+
+describe("the summary", () => {
+  const warning = /but not after it: healthChecks\[\d\] \(Backup\): false for\s+media.photos/;
+
+  test.each([
+    ["talosVersion", "v1.14.2", "upgrade w1"],
+    ["kubernetesVersion", "v1.35.2", "upgradeKubernetes"],
+  ] as const)("shows a check that fails after a new %s", async (key, version, call) => {
+    const sim = await withCheck();
+    sim.stack[key] = version;
+    sim.after(call, () => sim.inject("backupRunning"));
+    const { state, summary } = await recordUp(sim);
+    expect([state, summary]).toEqual(["finished", expect.stringMatching(warning)]);
+  });
+
+  test("shows a check that fails after a release's change", async () => {
+    const sim = await withCheck();
+    const edit = () => void sim.inject("backupRunning");
+    sim.stack.releases = [{ name: "apps/gateway", isManaged: true, isCni: false, edit }];
+    expect((await recordUp(sim)).summary).toMatch(warning);
+  });
+
+  test("shows a check that passed before a killed run, and not one that was added since", async () => {
+    const sim = await withCheck();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.after("upgradeKubernetes", () => sim.kill());
+    await sim.up();
+    sim.inject("backupRunning");
+    sim.stack.healthChecks = [{ ...backupCheck, kind: "Other" }, backupCheck];
+    const { summary } = await recordUp(sim);
+    expect(summary).toMatch(warning);
+    expect(summary).not.toContain("Other");
+  });
+
+  test.each(["passes", "fails"])("omits a check that %s throughout", async (result) => {
+    const sim = await withCheck();
+    if (result === "fails") sim.inject("backupRunning");
+    sim.stack.patch("kubelet");
+    expect((await recordUp(sim)).summary).not.toContain("healthChecks");
+  });
+});
+
+describe("a storage driver", () => {
+  const withDriver = async (driver: string) => {
+    const sim = await smallCluster({ workers: 2, stack: { maxUnavailableWorkers: 2 } });
+    sim.cluster.addons.driver = driver;
+    sim.stack.patch("needsReboot", "w1", "w2");
+    return sim;
+  };
+
+  test.each(["linstor.csi.linbit.com", "io.openebs.csi-mayastor", "new.example.com"])(
+    "%s is named in the plan, and its workers go one at a time",
+    async (driver) => {
+      const sim = await withDriver(driver);
+      expect(await previewText(sim)).toContain(`the storage driver ${driver} (1 volume)`);
+      expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
+    },
+  );
+
+  test("is not named if a check mentions it", async () => {
+    const sim = await withDriver("new.example.com");
+    sim.stack.healthChecks = [{ ...backupCheck, description: "new.example.com is in sync" }];
+    expect(await previewText(sim)).not.toContain("storage driver");
+  });
+
+  test("for a file server lets workers go together", async () => {
+    const sim = await withDriver("nfs.csi.k8s.io");
+    expect(await sim.preview()).toMatchObject({
+      work: { workerBatchSize: 2 },
+      shown: { warnings: [] },
+    });
+  });
+
+  test("is assumed if the volumes cannot be read", async () => {
+    const sim = await withDriver("nfs.csi.k8s.io");
+    rewriteApi(/persistentvolumes/, throwing(new ApiError(500, "too slow")));
+    expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
+  });
+
+  test("is not looked for in a preview without work", async () => {
+    const sim = await withCheck();
+    const calls = recordCalls(sim, /persistentvolumes|backup/);
+    expect(await previewText(sim)).toBe("");
+    expect(calls).toEqual([]);
+  });
+});
+
+test("a removal waits for the checks although every other node is paused", async () => {
+  const sim = await Simulation.running({
+    controlPlane: 1,
+    workers: 1,
+    stack: { healthChecks: [backupCheck] },
+  });
+  sim.stack.node("c1").paused = true;
+  sim.inject("backupRunning");
+  expectStopped(await sim.removeNode("w1", "reset"), ["health-check-fails"]);
+});
+
+test.each(rowsOf(true, false, false, false))(
+  "a check that is %s passes: %s",
+  async (input, expected) => {
+    const sim = await smallCluster();
+    sim.stack.healthChecks = [input === "absent" ? { ...backupCheck, kind: "Other" } : backupCheck];
+    if (input === "False") sim.inject("backupRunning");
+    const node = declaredNode(sim, "w1");
+    const arrange = () => input === "Unknown" && ignoreCalls(sim, "GET /apis/backup");
+
+    arrange();
+    expect(await answerOf(sim, doHealthChecksPass)).toBe(expected);
+    arrange();
+    const outcome = await outcomeOf(sim, (context) => waitForHealthChecks(context, node));
+    expect(outcome).toBe(expected ? "permits" : "stops");
+  },
+);

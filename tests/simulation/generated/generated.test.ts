@@ -1,0 +1,78 @@
+/**
+ * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
+ * the safety guarantees in docs/guarantees.md. Everyday work must complete, and anything else may
+ * only stop with a step that works. Without `CI=true`, only the first 100 run, and a tenth of the
+ * rare ones.
+ */
+
+import { expect, test } from "vitest";
+import { isFullRun, sampled, sampleOf } from "../support/sample.ts";
+import { playNumber } from "./property.ts";
+import { surveyInThreads } from "./threads.ts";
+
+// This test needs no timeout, because the simulation detects an endless run in virtual time.
+test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
+  const { counts, failures } = await surveyInThreads(sampled(1000));
+  expect(failures, "To replay one: node tests/simulation/generated/property.ts <number>").toEqual(
+    {},
+  );
+  if (process.env.SIMULATION_COUNT || !isFullRun) return;
+
+  // Check that the scenarios exercised the important operations. Otherwise, a generator that
+  // produces only trivial scenarios would pass.
+  expect(counts["outcome: with faults, completed"]).toBeGreaterThan(500);
+  expect(counts["node changes with faults: watched"]).toBeGreaterThan(1000);
+  for (const what of [
+    "call: bootstrap",
+    "call: helm/cilium",
+    "call: reset",
+    "call: upgradeKubernetes",
+    "call: applyConfig try",
+    "run: rolled back",
+    "run: killed",
+    "feature: canary upgraded",
+    "feature: changes beside a paused node",
+    "feature: downgrade",
+    "feature: phoebe reboot",
+    "during a run: concurrentUp",
+    "outcome: everyday, harmless rollout",
+    "outcome: everyday, rerun after a kill",
+    "outcome: everyday, revert",
+    "outcome: everyday, bad edit, with any remedy",
+  ]) {
+    expect(counts[what], what).toBeGreaterThan(20);
+  }
+  expect(counts["outcome: everyday, harmless rollout, after one decision"]).toBeGreaterThan(5);
+  expect(counts["wipe: reset"]).toBeGreaterThan(0);
+  for (const command of ["remove", "restore", "reinstall"]) {
+    expect(counts[`wipe: ${command}`], command).toBeGreaterThan(0);
+    expect(counts[`wipe: ${command} stops for data`], command).toBeGreaterThan(0);
+  }
+});
+
+// These are rare. A change of the generator gives these numbers other scenarios.
+const rareScenarios: [number, string][] = [
+  [404000650, "API servers two minor versions apart"],
+  [415000754, "a broken control plane node during a restore"],
+  [416000473, "a control plane node that its first config cuts off"],
+  [417000621, "an upgrade from a Kubernetes that does not start"],
+  [422000203, "an etcd member that loses its disk in an outage"],
+  [501000391, "a member that joins with another Kubernetes during a run"],
+  [502000441, "a node that is cut off before a restore"],
+  [503000154, "a reset that needs the names of two nodes"],
+  [504000339, "a kubelet ahead of the control plane"],
+  [702000401, "a paused node that is cut off before the bootstrap"],
+  [707000944, "a member that joins with a broken kubelet during a downgrade"],
+  [715000228, "a control plane node that is cut off before a Kubernetes upgrade"],
+  [804000916, "a new minor version of Kubernetes past a kubelet that does not start"],
+  [3002000136, "a blocked node that joins with its earlier pod subnet"],
+  [3020000993, "a Talos upgrade after etcd has lost its quorum"],
+  [3801000779, "a member is removed while a config keeps the API down"],
+  [3804000045, "a worker loses its disk while the rollout is idle"],
+  [3908000614, "a downgrade past broken kubelets during a restore"],
+  [8501001938, "a first config that cuts every control plane node off"],
+];
+
+test.each(sampleOf(rareScenarios))("the printed steps work in scenario %i: %s", (number) =>
+  playNumber(number),
+);

@@ -1,0 +1,86 @@
+/** What the operator reads before, during and after a run. */
+import { describe, expect, test } from "vitest";
+import { formatRows } from "../../../lib/rollout/progress/rows.ts";
+import { Simulation } from "../simulation.ts";
+import { recordUp } from "../support/record-up.ts";
+import { otherSchematic } from "../support/stack.ts";
+
+async function beforeUpgrade(workers = 1, controlPlane = 3): Promise<Simulation> {
+  const sim = await Simulation.running({ controlPlane, workers });
+  sim.stack.talosVersion = "v1.14.2";
+  return sim;
+}
+
+async function beforeHalt(): Promise<Simulation> {
+  const sim = await beforeUpgrade();
+  sim.cluster.workloads.add("DaemonSet", "driver").failsOn = ({ image }) =>
+    image.talosVersion === "v1.14.2";
+  sim.wait(600);
+  return sim;
+}
+
+/** Runs `pulumi up`, and returns the live rows after each event. */
+const recordRows = async (sim: Simulation) =>
+  (await recordUp(sim)).history.map((run) => formatRows(run, run.at).join("\n"));
+
+describe("the live rows", () => {
+  test.each([1, 3])("explain a reboot without raw errors, with %i API servers", async (count) => {
+    const screens = (await recordRows(await beforeUpgrade(1, count))).join("\n");
+    expect(screens).toMatch(/c1 +rebooting +\w+\n +waiting for c1 .* to come back: no answer yet/);
+    expect(screens).not.toMatch(/refused|readyz|dial|timed out/);
+  });
+
+  test("name the workload that a wait is for, and only later the time limit", async () => {
+    const waits = (await recordRows(await beforeHalt())).filter((rows) => rows.includes("driver"));
+    expect(waits[0]).toMatch(/c2 +checking.*\n +waiting for the cluster.*DaemonSet apps\/driver/);
+    expect(waits[0]).not.toContain("stops waiting");
+    expect(waits.at(-1)).toContain("if nothing changes, phoebe stops waiting in 1m");
+  });
+
+  test("of a large cluster fit on the screen", async () => {
+    const screens = await recordRows(await beforeUpgrade(11));
+    expect(Math.max(...screens.map((rows) => rows.split("\n").length))).toBeLessThan(8);
+    expect(screens.join("\n")).toMatch(/13 of 14 nodes done\n +w\d+ +rebooting/);
+  });
+});
+
+describe("the plan", () => {
+  test("of a halted rollout says so first", async () => {
+    const sim = await beforeHalt();
+    await sim.up();
+    expect((await recordUp(sim)).planLines[0]).toBe(
+      "The rollout is halted, which holds back 3 nodes of this plan.",
+    );
+  });
+
+  test.each([{ talosVersion: "v1.14.2" }, { schematicId: otherSchematic }])(
+    "of a resumed upgrade has one entry for each node: %j",
+    async (edit) => {
+      const sim = await Simulation.running({ workers: 1 });
+      Object.assign(sim.stack, edit);
+      sim.after("upgrade c2", () => sim.kill());
+      await sim.up();
+      sim.wait(200);
+
+      const { planLines, summary } = await recordUp(sim);
+      const entries = planLines.flatMap((line) => /^(\w\d) {3}/.exec(line)?.[1] ?? []);
+      expect(entries.toSorted()).toEqual(["c1", "c2", "c3", "w1"]);
+      expect(planLines.join("\n")).not.toMatch(/install|unverified|halted/);
+      expect(summary).toMatch(/4 of 4 nodes done.*\n +c1 +done .*Talos changed earlier/);
+    },
+  );
+});
+
+describe("the summary of an adoption", () => {
+  test("says that no machine was changed, and only once", async () => {
+    const sim = Simulation.unmanaged({ workers: 1 });
+    expect((await recordUp(sim)).summary).toMatch(/4 nodes adopted in .* No machine was changed/);
+    expect((await recordUp(sim)).summary).not.toContain("adopted");
+  });
+
+  test("does not say so if the same run has changed the machines", async () => {
+    const sim = Simulation.unmanaged({ workers: 1 });
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await recordUp(sim)).summary).not.toMatch(/adopted|No machine/);
+  });
+});

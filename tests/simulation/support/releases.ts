@@ -1,0 +1,68 @@
+/** Gives a simulated cluster the releases `cilium` and `dns`, and edits them. */
+
+import type { Machine } from "../model/machine.ts";
+import type { App } from "../model/pod.ts";
+import { type Chart, charts, type SimulatedRelease } from "../model/releases.ts";
+import type { Simulation } from "../simulation.ts";
+
+/** A new version of one of the two releases. */
+export interface ReleaseEdit {
+  readonly release: "cilium" | "dns";
+  readonly chart: Chart;
+}
+
+/** Makes the cluster's CNI a managed release, and adds DNS servers as a second release. */
+export function addReleases(sim: Simulation) {
+  const { workloads, probePods } = sim.cluster;
+  const common = { rolls: true, badVersion: charts.crashing };
+  const agents: App = Object.assign(workloads.daemonSets[0] as App, {
+    ...common,
+    release: "cilium",
+    hostNetwork: true,
+    startSeconds: 15,
+  });
+  const servers = workloads.add("Deployment", "servers", {
+    ...common,
+    release: "dns",
+    replicas: 2,
+  });
+  const versionOn = (machine: Machine) =>
+    workloads.podsOf(agents).find((pod) => pod.machine === machine)?.version;
+  probePods.isCutOff = (machine) => versionOn(machine) === charts.silent;
+  probePods.hasDns = () => servers.version !== charts.silent;
+  sim.stack.releases = [
+    { name: "apps/cilium", isManaged: true, isCni: true },
+    { name: "apps/dns", isManaged: true, isCni: false },
+  ];
+  // The oracle only watches what was healthy some seconds before a run.
+  sim.wait(30);
+  return { agents, servers, versionOn };
+}
+
+/** Puts a version into a release's files. */
+export function declareChart(
+  { stack, cluster }: Simulation,
+  name: ReleaseEdit["release"],
+  chart: Chart,
+): void {
+  cluster.trace(`* edit ${name}: ${chart}`);
+  const { daemonSets, added } = cluster.workloads;
+  const app = [...daemonSets, ...added].find(({ release }) => release === name) as App;
+  const release = stack.releases.find((each) => each.name === `apps/${name}`) as SimulatedRelease;
+  const version = charts[chart];
+  release.chart = chart;
+  release.edit = app.version === version ? undefined : () => Object.assign(app, { version });
+}
+
+/** Whether a chart does damage. */
+export const isHarmful = ({ chart }: { readonly chart?: Chart }) =>
+  chart === "crashing" || chart === "silent";
+
+/** Undoes the edits of the selected releases. By default, those are the harmful edits. */
+export function undoCharts(
+  sim: Simulation,
+  isSelected: (release: SimulatedRelease) => unknown = isHarmful,
+): void {
+  for (const { isCni } of sim.stack.releases.filter(isSelected))
+    declareChart(sim, isCni ? "cilium" : "dns", "original");
+}

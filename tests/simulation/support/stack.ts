@@ -1,0 +1,156 @@
+/** A simulated stack file with its patches. */
+
+import type { HealthCheck } from "../../../lib/config/health-checks.ts";
+import type { Pin } from "../../../lib/config/pin.ts";
+import { nodeNameIn } from "../../../lib/machine-config/node-name.ts";
+import type { Role } from "../../../lib/machine-config/parse.ts";
+import {
+  type Declared,
+  isControlPlane,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "../../../lib/rollout/model/declared.ts";
+import { installerOf } from "../model/machine.ts";
+import { baseConfig, type Patch, patchConfig } from "../model/machine-config.ts";
+import type { SimulatedRelease } from "../model/releases.ts";
+
+/** A node's entry in the stack file. */
+export interface StackNode {
+  hostname: string;
+  address: string;
+  maintenanceAddress?: string;
+  pin?: Pin;
+  role: Role;
+  paused: boolean;
+  kexec?: boolean;
+  /** Overrides the stack's version. */
+  talosVersion?: string;
+  /** Raising this number permits phoebe to reinstall a wiped node. */
+  generation: number;
+  eraseData?: string[];
+  patches: Patch[];
+}
+
+/** A schematic ID that differs from the initial one. */
+export const otherSchematic = "other";
+
+/** The defaults of the stack file. Most tests use shorter timeouts, which need fewer polls. */
+export const defaultTimeouts = { nodeTimeoutSeconds: 600, drainTimeoutSeconds: 300 };
+
+/** The declared cluster. Tests edit it by assigning to its fields. */
+export class Stack {
+  talosVersion = "v1.14.1";
+  kubernetesVersion = "v1.35.1";
+  schematicId = "plain";
+  allow: readonly string[] = [];
+  maxUnavailableWorkers = 1;
+  nodeTimeoutSeconds = 120;
+  drainTimeoutSeconds = 60;
+  storageTimeoutSeconds = 3600;
+  minReadySeconds = 30;
+  healthChecks: HealthCheck[] = [];
+  nodes: StackNode[] = [];
+  releases: SimulatedRelease[] = [];
+  localApiClients: Declared["localApiClients"] = [];
+  /** Former entries, by hostname. */
+  readonly removed = new Map<string, StackNode>();
+  /** The patches of the last successful `pulumi up`, by hostname. */
+  applied = new Map<string, readonly Patch[]>();
+
+  node(hostname: string): StackNode {
+    const node = this.nodes.find((entry) => entry.hostname === hostname);
+    if (!node) throw new Error(`${hostname} is not declared`);
+    return node;
+  }
+
+  /** Adds a patch to the named nodes, or to all. */
+  patch(patch: Patch, ...hostnames: string[]): void {
+    for (const node of this.#select(hostnames)) node.patches.push(patch);
+  }
+
+  /** Removes a patch from the named nodes, or from all. */
+  revert(patch: Patch, ...hostnames: string[]): void {
+    for (const node of this.#select(hostnames)) {
+      node.patches = node.patches.filter((other) => other !== patch);
+    }
+  }
+
+  remove(hostname: string): void {
+    for (const node of this.nodes) if (node.hostname === hostname) this.removed.set(hostname, node);
+    this.nodes = this.nodes.filter((node) => node.hostname !== hostname);
+  }
+
+  /** Returns the stack in the form that the rollout code takes, with rendered machine configs. */
+  declare(): Declared {
+    const { kubernetesVersion, maxUnavailableWorkers, nodeTimeoutSeconds, allow } = this;
+    const nodes = this.nodes.map((node) => this.#specOf(node));
+    const cluster = {
+      name: "simulation",
+      id: "0a1b2c3d",
+      controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
+      nodeTimeoutSeconds,
+      drainTimeoutSeconds: this.drainTimeoutSeconds,
+      storageTimeoutSeconds: this.storageTimeoutSeconds,
+      minReadySeconds: this.minReadySeconds,
+      allow,
+      backupDir: "backups",
+      healthChecks: this.healthChecks,
+    };
+    const releases = this.releases.map(({ edit: _edit, chart: _chart, ...spec }, index) => ({
+      ...spec,
+      after: this.releases.slice(0, index).map(({ name }) => name),
+    }));
+    const apps = {
+      expectsCni: true,
+      apps: releases.map(({ name }) => `release ${name}`),
+      releases,
+      localApiClients: this.localApiClients,
+    };
+    const isoUrls = Object.fromEntries(
+      nodes.map(({ hostname, talosVersion }) => [
+        hostname,
+        `https://factory.test/${talosVersion}.iso`,
+      ]),
+    );
+    return { cluster, kubernetesVersion, nodes, isoUrls, maxUnavailableWorkers, ...apps };
+  }
+
+  #select(hostnames: readonly string[]): StackNode[] {
+    return hostnames.length > 0 ? hostnames.map((hostname) => this.node(hostname)) : this.nodes;
+  }
+
+  #specOf({ patches, hostname, address, role, paused, generation }: StackNode): NodeSpec {
+    const { schematicId } = this;
+    const talosVersion = this.node(hostname).talosVersion ?? this.talosVersion;
+    const installerImage = installerOf({ talosVersion, schematicId });
+    const base = baseConfig(hostname, role, installerImage, this.kubernetesVersion);
+    const machineConfig = patches.reduce<typeof base>(patchConfig, base).text;
+    return {
+      hostname,
+      address,
+      maintenanceAddress: this.node(hostname).maintenanceAddress,
+      pin: this.node(hostname).pin,
+      role,
+      nodeName: nodeNameIn(machineConfig, hostname),
+      paused,
+      generation,
+      eraseData: this.node(hostname).eraseData,
+      talosVersion,
+      schematicId,
+      installerImage,
+      schematic:
+        schematicId === "plain"
+          ? ""
+          : `customization: { systemExtensions: { officialExtensions: [${schematicId}] } }`,
+      imageTraits: ["platform metal"],
+      machineConfig,
+      kexec: this.node(hostname).kexec ?? false,
+      installDisk: "/dev/sda",
+    };
+  }
+}
+
+/** The names that allow going back from these versions. */
+export const downgradesFrom = (versions: readonly string[]) =>
+  versions.map((version) => `downgrade/${version}`);

@@ -1,0 +1,121 @@
+/** The decisions of `probes/cluster.ts`, which runs the probes on all nodes. */
+import { describe, expect, test } from "vitest";
+import {
+  type ConditionType,
+  condition,
+  nodeSubject,
+} from "../../../lib/rollout/model/conditions.ts";
+import { cordonLabel } from "../../../lib/rollout/model/node-state.ts";
+import {
+  clusterProber,
+  findWorkingProbes,
+  mayNeedEvictedPods,
+  probeNewNodes,
+} from "../../../lib/rollout/probes/cluster.ts";
+import type { Simulation } from "../simulation.ts";
+import { answerOf, declaredNode, ignoreCalls, setNodeReady } from "../support/decisions.ts";
+import { rewriteTalos, smallCluster } from "../support/helpers.ts";
+
+const peersOf = (sim: Simulation) => ["w1", "c1"].map((name) => declaredNode(sim, name));
+
+test("a probe that is slow on every node is required of every node", async () => {
+  const sim = await smallCluster();
+  sim.cluster.probePods.slowUntil = Infinity;
+  const required = await answerOf(sim, (context) => findWorkingProbes(context, peersOf(sim)));
+  expect(required.w1).toContain("PodStarts");
+  expect(required.c1).toContain("PodStarts");
+});
+
+test("a node that does not answer has not passed its probes", async () => {
+  const sim = await smallCluster();
+  ignoreCalls(sim, "configs w1");
+  const faults = await answerOf(sim, (context) =>
+    clusterProber(context, peersOf(sim))({ w1: ["PodStarts"] }),
+  );
+  expect(faults).toMatchObject([{ status: "Unknown", firstAdvice: "find the cause" }]);
+});
+
+test.each([
+  ["a fault", []],
+  ["the warning of an allowed fault", ["node/w1/time-server"]],
+])("%s does not show the secrets that a probe's error quotes", async (_, allow) => {
+  const sim = await smallCluster();
+  sim.stack.allow = allow;
+  const active = "machine: { registries: { config: { a: { auth: { password: tr0ub4dor } } } } }";
+  rewriteTalos("configs", (configs) => ({ ...configs, active }));
+  rewriteTalos("timeServerError", () => "lookup tr0ub4dor failed");
+  const { log } = await sim.command(async (context) => {
+    const faults = await clusterProber(context, peersOf(sim))({ w1: ["TimeServerAnswers"] });
+    for (const { message } of faults) context.log(message);
+  });
+  expect(log.join("\n")).toContain("lookup (redacted) failed");
+});
+
+test("a failing probe that is not required causes a warning", async () => {
+  const sim = await smallCluster();
+  sim.cluster.probePods.hasDns = () => false;
+  const { log } = await sim.command(async (context) => {
+    expect(await clusterProber(context, peersOf(sim))({ w1: ["PodStarts"] })).toEqual([]);
+  });
+  expect(log.join("\n")).toMatch(/w1: skipped .*cluster-dns/);
+});
+
+test("a new node that cannot be probed causes a warning", async () => {
+  const sim = await smallCluster();
+  setNodeReady("w1", "False");
+  const { log } = await sim.command((context) =>
+    probeNewNodes(context, peersOf(sim), peersOf(sim)),
+  );
+  expect(log.join("\n")).toContain("w1: skipped the checks of its network");
+});
+
+test("new nodes cause no warning if DNS starts to answer soon", async () => {
+  const sim = await smallCluster();
+  const { scheduler, probePods } = sim.cluster;
+  const answersAt = scheduler.now + 90;
+  probePods.hasDns = () => scheduler.now >= answersAt;
+  const { log } = await sim.command((context) =>
+    probeNewNodes(context, peersOf(sim), peersOf(sim)),
+  );
+  expect(log.join("\n")).not.toContain("does not pass");
+  expect(scheduler.now).toBeGreaterThanOrEqual(answersAt);
+});
+
+describe("a drained node that fails a probe", () => {
+  async function mayBeUncordoned({
+    probe = "NamesResolve" as ConditionType,
+    failsEverywhere = true,
+    hasWaitingPod = true,
+  }) {
+    const sim = await smallCluster();
+    const node = declaredNode(sim, "w1");
+    // A probe of w1 itself must not be taken for that of another node.
+    sim.machine("w1").faults.add("pullFails");
+    sim.cluster.probePods.areIsolated = failsEverywhere;
+    sim.cluster.patchNode("w1", {
+      metadata: { labels: { [cordonLabel]: "true" } },
+      spec: { unschedulable: true },
+    });
+    if (hasWaitingPod)
+      sim.cluster.workloads.add("Deployment", "dns", {
+        replicas: 2,
+        on: ["w1"],
+        pinnedBy: "nodeSelector",
+      });
+    const fault = condition(nodeSubject(node, "probe"), probe, { reason: "Failed", message: "" });
+    const probed = { node, config: node.machineConfig, peers: peersOf(sim) };
+    return answerOf(sim, (context) => mayNeedEvictedPods(context, probed, [fault]));
+  }
+
+  test("gets pods again if a pod is waiting, and the probe fails everywhere", async () => {
+    expect(await mayBeUncordoned({})).toBe(true);
+  });
+
+  test.each([
+    ["another node passes the probe", { failsEverywhere: false }],
+    ["no pod is waiting", { hasWaitingPod: false }],
+    ["its pods cannot be reached", { probe: "PodReachable" as const }],
+  ])("stays cordoned if %s", async (_, options) => {
+    expect(await mayBeUncordoned(options)).toBe(false);
+  });
+});
