@@ -61,7 +61,8 @@ function formatPending({ plan, diagnosis }: StackStatus): string[] {
     ...plan,
     // Labels that cannot be compared are no known difference.
     work: { ...plan.work, labeledLater: [] },
-    shown: { ...plan.shown, warnings: plan.shown.warnings.filter(isNew) },
+    // The verdict and the warnings already say whether the rollout is halted.
+    shown: { ...plan.shown, halt: undefined, warnings: plan.shown.warnings.filter(isNew) },
   });
 }
 

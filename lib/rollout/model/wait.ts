@@ -120,8 +120,14 @@ function plainReasonOf(error: RetryableError, elapsed: number): string | undefin
   if (elapsed >= startSeconds) return undefined;
   if (failedAs(error, "unavailable")) return "the API server is not ready yet";
   if (!(error instanceof UnmetError)) return undefined;
+  const booting = hostnamesIn(
+    error.conditions.filter(
+      ({ type, reason }) => type === "MachineRunning" && reason === "booting",
+    ),
+  );
   const simplify = (problem: string) => {
     const cause = error.conditions.find(({ message }) => problem.includes(message));
+    if (cause && booting.includes(cause.subject.name)) return `${cause.subject.name} is booting`;
     return (cause && describeBriefly(cause)) ?? problem;
   };
   return truncate(abbreviate([...new Set(error.problems.map(simplify))], "; "), 400);

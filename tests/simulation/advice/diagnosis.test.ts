@@ -184,6 +184,19 @@ describe("a lost quorum", () => {
   });
 });
 
+test("the status of a halt has the verdict, and explains the halt once", async () => {
+  const sim = await smallCluster();
+  sim.cluster.workloads.add("DaemonSet", "driver").failsOn = ({ image }) =>
+    image.talosVersion === "v1.14.2";
+  sim.wait(600);
+  sim.stack.talosVersion = "v1.14.2";
+  await sim.up();
+  expect((await look(sim)).status.match(/rollout is halted(\.|, \w+)/g)).toEqual([
+    "rollout is halted.",
+    "rollout is halted, because",
+  ]);
+});
+
 test("the status after an interrupted bring-up says to run pulumi up", async () => {
   const sim = new Simulation();
   sim.before("bootstrap", () => sim.kill());

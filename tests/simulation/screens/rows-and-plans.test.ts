@@ -27,7 +27,7 @@ describe("the live rows", () => {
   test.each([1, 3])("explain a reboot without raw errors, with %i API servers", async (count) => {
     const screens = (await recordRows(await beforeUpgrade(1, count))).join("\n");
     expect(screens).toMatch(/c1 +rebooting +\w+\n +waiting for c1 .* to come back: no answer yet/);
-    expect(screens).not.toMatch(/refused|readyz|dial|timed out/);
+    expect(screens).not.toMatch(/refused|readyz|dial|timed out|it is booting;/);
   });
 
   test("name the workload that a wait is for, and only later the time limit", async () => {
