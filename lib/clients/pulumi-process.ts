@@ -23,7 +23,7 @@ export interface ProcessInfo {
 const cliName = /^\.?pulumi(-wrapped|[-_.]?v?\d.*)?$/;
 
 /** Returns the nearest ancestor that is Pulumi's CLI. Undefined if there is none. */
-export function findPulumiProcess(): ProcessInfo | undefined {
+function findPulumiProcess(): ProcessInfo | undefined {
   let ancestor = describeProcess(process.ppid);
   while (ancestor && !cliName.test(ancestor.name)) ancestor = describeProcess(ancestor.parent);
   return ancestor;

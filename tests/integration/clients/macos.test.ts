@@ -70,8 +70,8 @@ test("the program finds the same Pulumi process in a preview and in its update",
   const pulumi = join(root, "pulumi");
   symlinkSync("/bin/bash", pulumi);
   const program = `
-      const { findPulumiProcess } = ${load("lib/clients/pulumi-process.ts")};
-      console.log(JSON.stringify(findPulumiProcess()));`;
+      const { findUserCommand } = ${load("lib/clients/pulumi-process.ts")};
+      console.log(JSON.stringify(findUserCommand()));`;
   const { stdout } = await execa(pulumi, ["up", process.execPath, ...args(program)], options);
   const [pid, preview, update] = stdout.split("\n").map((line) => JSON.parse(line));
   const startTime = expect.stringMatching(/^\w+$/);

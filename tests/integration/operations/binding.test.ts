@@ -84,7 +84,7 @@ test.runIf(process.platform === "linux").each(["pulumi", "pulumi-3.279.0", ".pul
   (cli) => {
     const root = project();
     const module = JSON.stringify(packageScript("lib/clients/pulumi-process.ts"));
-    const program = `console.log((await import(${module})).findPulumiProcess()?.pid)`;
+    const program = `console.log((await import(${module})).findUserCommand()?.pid)`;
     writeFileSync(join(root, "program.mjs"), program);
     // Each shell runs a last command, so that it does not replace itself with its child.
     writeFileSync(join(root, "up"), "echo $$; ./pulumi-language-nodejs host; true");

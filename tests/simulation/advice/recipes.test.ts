@@ -40,7 +40,7 @@ async function makeStatic(sim: Simulation, ...hostnames: string[]): Promise<void
 
 /** Returns the text below a heading of a guide. */
 const sectionOf = (guide: string, heading: string) =>
-  readFileSync(new URL(`../../docs/guides/${guide}.md`, import.meta.url), "utf8")
+  readFileSync(new URL(`../../../docs/guides/${guide}.md`, import.meta.url), "utf8")
     .split(/^#+ /m)
     .find((section) => section.startsWith(`${heading}\n`)) ?? "";
 
