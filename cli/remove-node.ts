@@ -21,7 +21,7 @@ interface Options extends WipeOptions {
 /** Shown in the confirmation prompt, which also lists the partitions and the data to erase. */
 const consequences = {
   reset: "The node leaves the cluster, and loses its config.",
-  lost: "The node is removed from etcd and Kubernetes. Never start it from its old disk again.",
+  lost: "The node will be removed from etcd and Kubernetes. Never start it from its old disk again.",
 };
 
 /**

@@ -97,7 +97,9 @@ test("manifests and releases are updated, retained and adopted", async () => {
 
   await step("objects stay in the cluster when their files are deleted", async () => {
     lab.remove("apps/web");
-    expect(await lab.preview()).toMatch(/ConfigMap\S*map\S* +no longer managed; it keeps running/);
+    expect(await lab.preview()).toMatch(
+      /ConfigMap\S*map\S* +no longer managed; it is left as it is/,
+    );
     await lab.up();
     expect(await uids()).toEqual(before);
   });

@@ -201,7 +201,7 @@ function formatPlannedWork(plan: Plan): string[] {
     ...plan.shown.adopted.map((hostname) =>
       row(hostname, "already running: adopted without a change"),
     ),
-    ...plan.shown.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
+    ...plan.shown.unmanaged.map((name) => row(name, "no longer managed; it is left as it is")),
   ];
 }
 
