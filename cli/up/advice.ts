@@ -3,7 +3,7 @@
 /** A command of Pulumi, unless it has an option that phoebe's command lacks. */
 const pulumiCommand = /\bpulumi (up|preview)\b(?! --(?!refresh|stack|yes))/g;
 
-/** A command that the user is told to run, as opposed to one that a sentence is about. */
+/** Matches a command in an instruction, such as "run phoebe up", but not in a description. */
 const commandToRun = /(?<=\b[Rr]un:?\s+|PHOEBE_ALLOW=\S+ )phoebe (up|preview)\b(?! --stack)/g;
 
 /**

@@ -127,7 +127,7 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
     await expectNoLockAndNoProcess(lab);
   });
 
-  await step("a second run is told of the lock, which even SIGKILL releases", async () => {
+  await step("a second run reports the lock, and SIGKILL releases it", async () => {
     const run = lab.spawn("phoebe", ["up", "--yes"]);
     await untilStarted();
     expect((await lab.spawn("phoebe", ["up", "--yes"])).all).toContain("is currently locked");
@@ -176,7 +176,7 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     expect(await lab.machineConfig("10.198.0.11")).not.toContain("zone: ");
   });
 
-  await step("a stop is told once, with advice for the command that was used", async () => {
+  await step("a stop is printed once, with advice for the command that was used", async () => {
     await lab.configure({ talosVersion: "v1.14.2", nodeTimeout: 20 });
     await lab.fault("up-c1", "refuse-pull");
     const { exitCode, all } = await lab.spawn("phoebe", ["up", "--yes", "--stack", "lab"]);

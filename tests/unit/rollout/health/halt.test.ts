@@ -111,7 +111,7 @@ describe("the rule", () => {
       releases: [{ ...release, followsHalt: true }],
     },
     "upgrade of w1": { changes: [on("w1", "the bad image")], ...haltedAt("w1") },
-    "upgrade, c1 is well": {
+    "upgrade, c1 healthy": {
       changes: [on("c1", "the bad image"), on("w1", "the bad image")],
       ...haltedAt("w1"),
     },
@@ -174,10 +174,10 @@ describe("the rule", () => {
     ["upgrade of w1",       "w1", "a patch",       "first fix"],
     ["upgrade of w1",       "w1", "a reboot",      "held back"],
     ["upgrade of w1",       "c1", "the bad image", "held back"],
-    ["upgrade, c1 is well", "w1", "a newer image", "first fix"],
-    ["upgrade, c1 is well", "w1", "a patch",       "first fix"],
-    ["upgrade, c1 is well", "c1", "a newer image", "held back"],
-    ["upgrade, c1 is well", "c1", "the old image", "revert"],
+    ["upgrade, c1 healthy", "w1", "a newer image", "first fix"],
+    ["upgrade, c1 healthy", "w1", "a patch",       "first fix"],
+    ["upgrade, c1 healthy", "c1", "a newer image", "held back"],
+    ["upgrade, c1 healthy", "c1", "the old image", "revert"],
     ["upgrade of both",     "c1", "a newer image", "repeated fix"],
     ["upgrade hits c1",     "c1", "a patch",       "first fix"],
     ["own values on both",  "c1", "a later value", "first fix"],
