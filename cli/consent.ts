@@ -1,9 +1,8 @@
 /** The confirmation prompt of commands that erase data. */
-import { text } from "@clack/prompts";
 import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
 import { consentNameOf, detailsOf } from "../lib/rollout/observe/data/loss.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { answerTo, canPrompt } from "./prompt.ts";
+import { readConfirmation } from "./prompt.ts";
 
 /** The options of the commands that erase data. */
 export interface WipeOptions {
@@ -35,11 +34,9 @@ export function promptForConsent(
     const lines = [...describeWipe(clusterName, plan), ...consequences, ...warningLines];
     process.stderr.write(`${lines.join("\n")}\n`);
     if (options.yes) return;
-    if (!canPrompt())
-      throw new UserError("Nothing was changed. To confirm without a terminal, add --yes.");
 
     const message = `Type the cluster's name (${clusterName}) to continue`;
-    if ((await answerTo(() => text({ message, output: process.stderr }))) !== clusterName)
+    if ((await readConfirmation(message)) !== clusterName)
       throw new UserError("That is not the cluster's name. Nothing was changed.");
   };
 }

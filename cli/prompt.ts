@@ -25,9 +25,17 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
  * @throws {UserError} At any other answer, or without a terminal.
  */
 export async function askToProceed(question: string): Promise<void> {
+  const answer = await readConfirmation(`${question} Type yes to continue`);
+  if (!/^\s*y(es)?\s*$/i.test(String(answer))) throw new UserError("Nothing was changed.");
+}
+
+/**
+ * Asks a question that `--yes` would skip, and returns what the user has typed.
+ *
+ * @throws {UserError} Without a terminal.
+ */
+export async function readConfirmation(message: string): Promise<unknown> {
   if (!canPrompt())
     throw new UserError("Nothing was changed. To confirm without a terminal, add --yes.");
-  const message = `${question} Type yes to continue`;
-  const answer = await answerTo(() => text({ message, output: process.stderr }));
-  if (!/^\s*y(es)?\s*$/i.test(String(answer))) throw new UserError("Nothing was changed.");
+  return answerTo(() => text({ message, output: process.stderr }));
 }

@@ -116,9 +116,6 @@ function followEvents(path: string, onEvent: (event: EngineEvent) => void): () =
   };
 }
 
-/** The name of a resource, which is the last part of its URN. */
-export const resourceNameOf = (urn: string) => urn.split("::").slice(3).join("::");
-
 /** Extracts the messages from a run's events. */
 export function summarizeEvents(
   events: readonly EngineEvent[],

@@ -1,6 +1,6 @@
 /** Turns Pulumi's engine events into "steps done out of the total". */
 import type { EngineEvent, StepEventMetadata } from "@pulumi/pulumi/automation/index.js";
-import { resourceNameOf } from "./engine.ts";
+import { resourceNameOf } from "../cli/up/changes.ts";
 
 /** Labels of the steps that every cluster has, by resource name. */
 const clusterSteps = {

@@ -68,13 +68,14 @@ export async function holdsEtcdData(
  * Reads the newest format that the data of any etcd member has, and which versions of Talos work with
  * it. The members convert their data together, so they also speak for a member that is down.
  */
-export async function readEtcdData({ talos, cluster }: ReadContext): Promise<EtcdData> {
-  const readMember = async ({ address }: Pick<NodeRef, "address">) => {
-    const [statuses, systems] = await Promise.all([
-      orUnknown(talos.etcdStatuses([address], address)),
-      orUnknown(talos.systemStates([address])),
+export async function readEtcdData(context: ReadContext): Promise<EtcdData> {
+  const { talos, cluster } = context;
+  const readMember = async (node: NodeRef) => {
+    const [status, systems] = await Promise.all([
+      readEtcdStatus(context, node),
+      orUnknown(talos.systemStates([node.address])),
     ]);
-    const format = statuses?.[0]?.storageVersion;
+    const format = status?.storageVersion;
     return format ? [{ format, system: systems?.[0] }] : [];
   };
   const members = (await Promise.all(cluster.controlPlane.map(readMember))).flat();

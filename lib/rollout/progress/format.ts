@@ -24,6 +24,10 @@ export function formatDuration(seconds: number): string {
   return `${Math.floor(minutes / 60)}h${remainder(minutes)}m`;
 }
 
+/** Returns the minutes that remain of a wait, rounded up to at least one. Times are in seconds. */
+export const minutesUntil = (endsAt: number, now: number) =>
+  Math.max(1, Math.ceil((endsAt - now) / 60));
+
 /** Formats overall progress, such as `3 of 7 nodes done` or `1 of 2 releases done`. */
 export function formatCount({ nodes, releases = [] }: RunProgress): string {
   const counts = Object.entries({ node: nodes, release: releases }).flatMap(([noun, all]) => {
@@ -73,7 +77,7 @@ export function formatActivity({ phase, waitingFor }: Activity, now: number): st
   const what = label && !isExpectedDowntime ? `awaits ${label}` : phase;
   if (endsAt === undefined) return what;
   // Whole minutes, because without a terminal Pulumi prints a line for each new status.
-  const minutes = Math.max(1, Math.ceil((endsAt - now) / 60));
+  const minutes = minutesUntil(endsAt, now);
   return `${what} ≤${minutes < 100 ? `${minutes}m` : `${Math.ceil(minutes / 60)}h`}`;
 }
 

@@ -2,7 +2,13 @@
 
 import { oneLine } from "../../util/lines.ts";
 import type { Wait } from "../model/events.ts";
-import { alignColumns, formatCount, formatDuration, formatOutcome } from "./format.ts";
+import {
+  alignColumns,
+  formatCount,
+  formatDuration,
+  formatOutcome,
+  minutesUntil,
+} from "./format.ts";
 import {
   countNodes,
   nameIn,
@@ -84,6 +90,4 @@ function explainWait(part: Progress, now: number): string[] {
 const describeLimit = ({ endsAt }: Wait, now: number) =>
   endsAt === undefined
     ? []
-    : [
-        `if nothing changes, phoebe stops waiting in ${Math.max(1, Math.ceil((endsAt - now) / 60))}m`,
-      ];
+    : [`if nothing changes, phoebe stops waiting in ${minutesUntil(endsAt, now)}m`];
