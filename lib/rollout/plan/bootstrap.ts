@@ -10,25 +10,17 @@ import { runbook } from "../stop/catalog.ts";
 import { type Remedy, repair } from "../stop/remedy.ts";
 import type { PlanSources } from "./sources.ts";
 
-interface BootstrapPlan {
-  /** The hostname of the node that starts etcd, unless the run finds etcd data after all. */
-  readonly bootstrapsOn?: string;
-}
-
 /**
- * Plans the bootstrap, unless something shows that the cluster exists or has existed. A cluster
- * that has lost its etcd data only causes a warning, so that the run still configures the nodes.
+ * Plans the bootstrap, unless something shows that the cluster exists or has existed.
  *
  * @param sources - `observed` holds the cluster's real answers.
+ * @returns The hostname of the node that starts etcd, unless the run finds etcd data after all.
  */
-export function planBootstrap(sources: PlanSources): BootstrapPlan {
-  if (!hasStoredTrace(sources) && looksNew(sources)) {
-    // An update cannot read Pulumi's state, so its preview may have found a trace that it misses.
-    const isConfirmed = sources.confirmed.every(({ bootstraps }) => bootstraps);
-    const [first] = sources.declared.cluster.controlPlane;
-    return { bootstrapsOn: isConfirmed ? first?.hostname : undefined };
-  }
-  return {};
+export function planBootstrap(sources: PlanSources): string | undefined {
+  if (hasStoredTrace(sources) || !looksNew(sources)) return undefined;
+  // An update cannot read Pulumi's state, so its preview may have found a trace that it misses.
+  const isConfirmed = sources.confirmed.every(({ bootstraps }) => bootstraps);
+  return isConfirmed ? sources.declared.cluster.controlPlane[0]?.hostname : undefined;
 }
 
 /** Whether an etcd snapshot or Pulumi's state shows that the cluster has been bootstrapped. */

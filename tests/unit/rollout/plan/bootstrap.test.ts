@@ -13,7 +13,7 @@ const observe = (c1 = blank, w1 = blank, api = "down") => ({
 function outcomeOf(sources: object, assumed: object) {
   const declared = { cluster: { controlPlane: [{ hostname: "c1" }] } };
   const all = { declared, snapshot: "none", confirmed: [], ...sources };
-  if (planBootstrap(all as never).bootstrapsOn) return "bootstraps";
+  if (planBootstrap(all as never)) return "bootstraps";
   const warnings = warnOfLostData({ ...all, observed: assumed } as never);
   return warnings.length > 0 ? "warns" : "does nothing";
 }
