@@ -1,12 +1,12 @@
 /** The time that bring-up and an upgrade take, compared with plain talosctl and Helm. */
-import { writeFileSync } from "node:fs";
+import { cpSync, realpathSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { test } from "vitest";
+import { expect, test } from "vitest";
 import { fetchChart, resolveChart } from "../../lib/config/apps/charts.ts";
-import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
+import { type OpenedStack, openStack, readStack, type Stack } from "../../lib/config/load.ts";
 import { readStackFile } from "../../lib/config/settings.ts";
-import { Lab, nodes, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
+import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
 import { asUser, measureSeconds, median, report, useInstalledProject } from "./measure.ts";
 
 const project = useInstalledProject();
@@ -27,17 +27,35 @@ async function poll(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await delay(100);
 }
 
+/** Repeats a command until it succeeds. */
+const retry = (lab: Lab, program: string, ...args: string[]) =>
+  poll(async () => (await lab.spawn(program, args)).exitCode === 0);
+
+const awaitApiServer = (lab: Lab, address: string) =>
+  retry(lab, "kubectl", "get", "--raw", "/readyz", "--server", `https://${address}:6443`);
+
+function stackOf(lab: Lab): Promise<Stack> {
+  const file = relative(project, join(lab.folder, "Pulumi.lab.yaml"));
+  return readStack(project, file, readStackFile(project, file));
+}
+
+/** Copies the last run's log to `.lab/bench/`. Its timestamps show where the time has gone. */
+function keepLog(name: string): void {
+  const copy = join(root, ".lab/bench", `${name}.log`);
+  cpSync(realpathSync(join(project, ".phoebe/logs/latest")), copy);
+}
+
+/** Formats the median of some times, followed by all of them in their order. */
+const formatSamples = (seconds: readonly number[]) =>
+  `${median(seconds).toFixed(1)} s (${seconds.map((each) => each.toFixed(1)).join(", ")})`;
+
 /** Wipes the machines and writes their configs to files. This is not timed. */
 async function prepareScript(lab: Lab): Promise<OpenedStack> {
   await lab.writeCredentials();
   for (const { name } of await lab.machines()) await lab.power(name, "wipe");
   await poll(async () => (await lab.machines()).every(({ stage }) => stage === "maintenance"));
 
-  const file = relative(project, join(lab.folder, "Pulumi.lab.yaml"));
-  const stack = await openStack(
-    project,
-    await readStack(project, file, readStackFile(project, file)),
-  );
+  const stack = await openStack(project, await stackOf(lab));
   for (const [hostname, config] of stack.secretConfigs)
     writeFileSync(join(lab.folder, `${hostname}.yaml`), config, { mode: 0o600 });
   return stack;
@@ -45,16 +63,13 @@ async function prepareScript(lab: Lab): Promise<OpenedStack> {
 
 /** The reference: the fewest commands that create a cluster and install Flux, without checks. */
 async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
-  const retry = (program: string, ...args: string[]) =>
-    poll(async () => (await lab.spawn(program, args)).exitCode === 0);
-
   const installs = stack.nodes.map(({ address, hostname }) => {
     const file = join(lab.folder, `${hostname}.yaml`);
     return lab.run("talosctl", "apply-config", "--insecure", "--nodes", address, "--file", file);
   });
   await Promise.all(installs);
-  await retry("talosctl", "bootstrap", "--nodes", firstNode, "--endpoints", firstNode);
-  await retry("kubectl", "get", "--raw", "/readyz", "--server", server);
+  await retry(lab, "talosctl", "bootstrap", "--nodes", firstNode, "--endpoints", firstNode);
+  await awaitApiServer(lab, firstNode);
 
   for (const release of stack.releases) {
     const chart = await fetchChart(project, resolveChart(stack, release));
@@ -63,16 +78,22 @@ async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
     await lab.run("helm", "install", release.name, chart, ...target, ...flags);
     if (!release.cni) continue;
     for (const { hostname } of stack.nodes)
-      await retry("kubectl", "wait", `node/${hostname}`, "--for=condition=Ready", "-s", server);
+      await retry(
+        lab,
+        "kubectl",
+        "wait",
+        `node/${hostname}`,
+        "--for=condition=Ready",
+        "-s",
+        server,
+      );
   }
 }
 
 /** Waits for every API server, as `pulumi up` does. */
 async function awaitAllApiServers(lab: Lab, stack: OpenedStack): Promise<void> {
-  for (const { address } of stack.nodes.filter(({ role }) => role === "controlplane")) {
-    const args = ["get", "--raw", "/readyz", "--server", `https://${address}:6443`];
-    await poll(async () => (await lab.spawn("kubectl", args)).exitCode === 0);
-  }
+  for (const { address } of stack.nodes.filter(({ role }) => role === "controlplane"))
+    await awaitApiServer(lab, address);
 }
 
 test("bring-up from bare machines to Flux", async () => {
@@ -83,29 +104,32 @@ test("bring-up from bare machines to Flux", async () => {
   for (let round = 0; round < 3; round++) {
     const lab = await startFourMachines();
     phoebe.push(await measureSeconds(() => lab.upWithoutCheck(asUser)));
+    keepLog(`bring-up-${round + 1}`);
     const stack = await prepareScript(lab);
     const seconds = await measureSeconds(() => runScript(lab, stack));
     script.push(seconds);
     scriptWithWait.push(seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))));
   }
-  report("4 bare machines to Flux, pulumi up", `${median(phoebe).toFixed(1)} s`);
-  report("4 bare machines to Flux, talosctl and Helm", `${median(script).toFixed(1)} s`);
+  report("4 bare machines to Flux, pulumi up", formatSamples(phoebe));
+  report("4 bare machines to Flux, talosctl and Helm", formatSamples(script));
   report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
-  report(
-    "the same script, until all API servers are ready",
-    `${median(scriptWithWait).toFixed(1)} s`,
-  );
+  report("the same script, until all API servers are ready", formatSamples(scriptWithWait));
   report("  ratio", (median(phoebe) / median(scriptWithWait)).toFixed(2));
 });
 
-/** The reference. It reboots through the firmware, as an upgrade does. */
-async function rebootOneByOne(lab: Lab): Promise<void> {
-  for (const { name, address, bootID } of await lab.machines()) {
-    await lab.talosctl(address, "reboot", "--mode=powercycle", "--wait=false");
-    await poll(async () => {
-      const machine = await lab.machine(name);
-      return machine.stage === "running" && machine.bootID !== bootID;
-    });
+/**
+ * The reference: `talosctl upgrade` for each node, and then a wait for its Node, its etcd member and
+ * its API server. Like phoebe, it drains the node and reboots it through the firmware.
+ */
+async function upgradeWithTalosctl(lab: Lab, stack: Stack): Promise<void> {
+  for (const { hostname, address, role, installerImage } of stack.nodes) {
+    // The drain needs a control plane node as the endpoint, so this keeps those of the talosconfig.
+    const flags = ["--image", installerImage, "--reboot-mode=powercycle"];
+    await lab.run("talosctl", "upgrade", "--nodes", address, ...flags);
+    await retry(lab, "kubectl", "wait", `node/${hostname}`, "--for=condition=Ready");
+    if (role !== "controlplane") continue;
+    await retry(lab, "talosctl", "etcd", "status", "--nodes", address, "--endpoints", address);
+    await awaitApiServer(lab, address);
   }
 }
 
@@ -113,13 +137,17 @@ test("a Talos upgrade", async () => {
   const lab = await startFourMachines();
   await lab.upWithoutCheck(asUser);
   await lab.writeCredentials();
-  const reboots = await measureSeconds(() => rebootOneByOne(lab));
-
   await lab.configure({ talosVersion: "v1.14.2" });
-  const upgrade = await measureSeconds(() => lab.upWithoutCheck(asUser));
-  report("4 nodes rebooted with talosctl, one by one", `${reboots.toFixed(1)} s`);
-  report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
-  report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
+  const phoebe = await measureSeconds(() => lab.upWithoutCheck(asUser));
+  keepLog("upgrade");
+
+  await lab.configure({ talosVersion: "v1.14.3" });
+  const stack = await stackOf(lab);
+  const script = await measureSeconds(() => upgradeWithTalosctl(lab, stack));
+  for (const machine of await lab.machines()) expect(machine.talosVersion).toBe("v1.14.3");
+  report("4 nodes upgraded, pulumi up", `${phoebe.toFixed(1)} s`);
+  report("4 nodes upgraded, talosctl and waits", `${script.toFixed(1)} s`);
+  report("  ratio (target: 1.20)", (phoebe / script).toFixed(2));
 });
 
 test("a rollout with a slow registry", async () => {
