@@ -9,6 +9,7 @@ import { readStackFile } from "../../lib/config/settings.ts";
 import { expectAdoptedAfterStateLoss, expectPatches } from "./assertions.ts";
 import { Lab, root, step } from "./lab.ts";
 import { findLabProcesses } from "./processes.ts";
+import { stopUsingPhoebe } from "./scenarios/leave.ts";
 
 const hostname = "phoebe-k-ctrl-01";
 
@@ -54,6 +55,7 @@ test("phoebe is upgraded, repaired, adopted, reset and created again", async () 
     expect(await configMaps()).not.toContain("configmap/old");
     await expectAsDeclared(lab);
   });
+  await step("the cluster can be managed without phoebe", () => stopUsingPhoebe(lab, hostname));
 });
 
 async function expectAsDeclared(lab: Lab): Promise<void> {
