@@ -44,6 +44,7 @@ jobs:
           pulumi package get-schema "talos@$(plugin version)" > "$RUNNER_TEMP/talos.json"
           echo "TALOS_SCHEMA=$RUNNER_TEMP/talos.json" >> "$GITHUB_ENV"
       - run: npm test
+      - run: npm run site
       - run: npm run test:integration
       # The machines are simulated, and the Pulumi plugins are the official ones.
       - run: npm run test:e2e
