@@ -2,6 +2,9 @@
 import { Command, InvalidArgumentError } from "commander";
 import { runCommand } from "./run-command.ts";
 
+/** The help of `--stack`, for a command that acts on one existing stack. */
+export const stackDescription = "the stack (default: Pulumi's selected stack, or the only one)";
+
 /** The option that {@link PhoebeCommand.stackOption} adds. */
 export interface StackOptions {
   readonly stack?: string;
@@ -41,7 +44,7 @@ export class PhoebeCommand extends Command {
   }
 
   /** Adds `--stack`. */
-  stackOption(description = "the stack (default: Pulumi's selected stack, or the only one)"): this {
+  stackOption(description = stackDescription): this {
     return this.option("-s, --stack <name>", description, parseStack);
   }
 

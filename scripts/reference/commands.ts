@@ -1,12 +1,21 @@
 /** Documents the `phoebe` command from its help. */
-import { type Command, Help } from "commander";
-import type { PhoebeCommand } from "../../cli/command.ts";
+import { type Command, Help, type Option } from "commander";
+import { type PhoebeCommand, stackDescription } from "../../cli/command.ts";
 import { code, sentence, table } from "./markdown.ts";
 
 const help = new Help();
 
 const fullName = (command: Command): string =>
   command.parent ? `${fullName(command.parent)} ${command.name()}` : command.name();
+
+/** Whether this is the usual `--stack`, which the page's introduction describes once. */
+const isUsualStackOption = ({ description }: Option) => description === stackDescription;
+
+function usageOf(command: Command): string {
+  const usage = help.commandUsage(command);
+  if (!command.options.some(isUsualStackOption)) return usage;
+  return usage.replace("[options]", "[--stack <name>] [options]");
+}
 
 /** Returns Markdown blocks for a command and, recursively, its visible subcommands. */
 export function documentCommand(command: PhoebeCommand): string[] {
@@ -19,7 +28,7 @@ export function documentCommand(command: PhoebeCommand): string[] {
   return [
     `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
     sentence(command.description()),
-    ["```text", help.commandUsage(command), "```"].join("\n"),
+    ["```text", usageOf(command), "```"].join("\n"),
     // Below the top level, a summary would only repeat the section that follows.
     table(["Command", "Description"], command.parent ? [] : overview),
     table(["Argument or option", "Description"], parameterRows(command)),
@@ -34,7 +43,7 @@ function parameterRows({ registeredArguments, options }: Command): string[][] {
     sentence(help.argumentDescription(argument)),
   ]);
   const optionRows = options
-    .filter(({ hidden }) => !hidden)
+    .filter((option) => !option.hidden && !isUsualStackOption(option))
     .map((option) => [
       code(option.flags),
       sentence(help.optionDescription(option)) + (option.mandatory ? " **Required.**" : ""),

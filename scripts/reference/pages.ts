@@ -48,6 +48,8 @@ const pages: Record<string, string[]> = {
     "# Commands",
     "Run these commands in your project's folder. Every command accepts `--help`, and the " +
       "options of its parent command. See also the [exit codes](#exit-codes).",
+    "`--stack`, or `-s`, defaults to Pulumi's selected stack or the only one, unless a table " +
+      "says otherwise.",
     ...documentCommand(createProgram()),
     "## Exit codes",
     exitCodeTable(),
