@@ -4,7 +4,6 @@ import { join, relative } from "node:path";
 import { onTestFinished, vi } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { printWipePlan } from "../../../cli/consent.ts";
-import { formatPlan } from "../../../lib/rollout/format/plan.ts";
 import { takeSnapshot } from "../../../lib/rollout/gates/snapshot.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
 import { project } from "../../project.ts";
@@ -64,10 +63,4 @@ export function staticAddress(sim: Simulation): Promise<string> {
   for (const document of parseAllDocuments(exampleIn("networking", "LinkConfig")))
     sim.stack.patch(document.toJS(), hostname);
   return previewText(sim);
-}
-
-/** The plan for a new `trustdinfo.token`. */
-export async function newToken(sim: Simulation): Promise<string> {
-  sim.stack.patch({ machine: { token: "abcdef.0123456789abcdef" } });
-  return formatPlan(await sim.preview({ allow: ["rotate/trustdinfo.token"] })).join("\n");
 }

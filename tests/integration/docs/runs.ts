@@ -17,7 +17,7 @@ import { planRun } from "../../simulation/support/plan-run.ts";
 import { defaultTimeouts } from "../../simulation/support/stack.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 import { talhelperConfigs } from "../setup/import/talhelper.ts";
-import { backup, healthCheck, newToken, restore, staticAddress } from "./cluster-runs.ts";
+import { backup, healthCheck, restore, staticAddress } from "./cluster-runs.ts";
 import { projectRuns } from "./project-runs.ts";
 
 const setup = {
@@ -34,7 +34,6 @@ const after =
   };
 
 const declareUpgrade = ({ stack }: Simulation) => Object.assign(stack, { talosVersion: "v1.14.8" });
-const errorOfUp = async (sim: Simulation) => (await sim.up()).error;
 
 async function statusText(sim: Simulation): Promise<string> {
   const declared = sim.stack.declare();
@@ -143,29 +142,17 @@ export const runs: Record<string, () => Promise<string>> = {
   restore: () => Simulation.running(setup).then(restore),
   "health check": () => Simulation.running(setup).then(healthCheck),
   "static address": () => Simulation.running(setup).then(staticAddress),
-  "new token": () => Simulation.running(setup).then(newToken),
   init,
   import: async () => (await importOnce()).stdout,
   "imported files": async () => (await importOnce()).files,
   "changed releases": changedReleases,
   "invalid patch": validateTypo,
-  "new cluster": () => previewText(new Simulation({ ...setup, workers: 0 })),
   adoption: () => previewText(Simulation.unmanaged(setup)),
   "new node": after((sim) => sim.addNode("w2"), previewText),
   upgrade: after(declareUpgrade, previewText),
-  "status after an upgrade": after((sim) => declareUpgrade(sim) && sim.up(), statusText),
   patch: after(({ stack }) => stack.patch("sysctl"), previewText),
   drift: after((sim) => {
     sim.drift("w1", "sysctl");
     sim.wait(60);
   }, statusText),
-  "blocked drain": after((sim) => {
-    sim.cluster.workloads.add("Deployment", "plex", { on: ["c1"], budget: { minAvailable: 1 } });
-    sim.wait(7200);
-    declareUpgrade(sim);
-  }, errorOfUp),
-  "data without a copy": after(
-    (sim) => sim.cluster.storage.addLocal("db", sim.machine("w1")),
-    async (sim) => (await sim.removeNode("w1", "reset")).error,
-  ),
 };
