@@ -2,6 +2,7 @@
 import { type Theme, useData } from "vitepress";
 import DefaultTheme from "vitepress/theme";
 import { defineComponent, h, onMounted, ref, watch } from "vue";
+import "./tables.css";
 
 let drawings = 0;
 
