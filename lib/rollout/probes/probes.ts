@@ -50,7 +50,13 @@ interface ProbeRequest extends ProbedNode {
   readonly types: readonly ConditionType[];
   /** How long a test pod may take. */
   readonly timeoutSeconds: number;
+  readonly testWithPod: PodTester;
 }
+
+/** Calls `test` with what a test pod needs. Returns undefined, or throws, as `findPodTarget` does. */
+type PodTester = <T>(
+  test: (api: KubernetesClient, target: PodTarget["target"]) => Promise<T>,
+) => Promise<T | undefined>;
 
 interface Probe {
   /** Tests the node. Probes that have the same function share one call of it. */
@@ -187,44 +193,58 @@ export async function runProbes(
   types: readonly ConditionType[],
   timeoutSeconds = podSeconds.usual,
 ): Promise<Condition[]> {
-  const request = { ...probed, types, timeoutSeconds };
+  const testWithPod = podTesterFor(context, probed.node);
+  const request = { ...probed, types, timeoutSeconds, testWithPod };
   const selected = allProbes.filter((type) => types.includes(type));
   const runs = new Set(selected.flatMap((type) => probes[type]?.run ?? []));
   const conditions = await Promise.all([...runs].map((run) => run(context, request)));
   return conditions.flat().filter(({ type }) => types.includes(type));
 }
 
+/** What a test pod on a node needs, and the API server through which to create the pod. */
+interface PodTarget {
+  readonly api: KubernetesClient;
+  readonly target: Omit<ProbeTarget, "servers">;
+}
+
 /**
- * Calls `test` with what a test pod on this node needs. Returns undefined in a cluster without a
- * CNI, where no pod gets a network.
+ * Reads what a test pod on this node needs. Returns undefined in a cluster without a CNI, where no
+ * pod gets a network.
  *
  * @throws {RetryableError} If the node's Node is not Ready, or a request fails.
  */
-async function testOn<T>(
-  context: Context,
-  node: NodeRef,
-  test: (api: KubernetesClient, target: Omit<ProbeTarget, "servers">) => Promise<T>,
-): Promise<T | undefined> {
+async function findPodTarget(context: Context, node: NodeRef): Promise<PodTarget | undefined> {
   const api = await anyApiServer(context);
   const kubeNode = await getNode(api, node);
   if (kubeNode && isNodeReady(kubeNode)) {
     const sandboxImage = await context.talos.sandboxImage(node.address);
-    return test(api, { nodeName: kubeNode.metadata.name, sandboxImage });
+    return { api, target: { nodeName: kubeNode.metadata.name, sandboxImage } };
   }
   if (!(await canNodesBeReady(api, await listNodes(api)))) return undefined;
   throw new RetryableError("its Node is not Ready");
 }
 
+/** Returns a `PodTester` for a node. Its tests share one call of `findPodTarget`. */
+function podTesterFor(context: Context, node: NodeRef): PodTester {
+  let lookup: Promise<PodTarget | undefined> | undefined;
+  return async (test) => {
+    lookup ??= findPodTarget(context, node);
+    const found = await lookup;
+    return found && test(found.api, found.target);
+  };
+}
+
 const addressesOf = (nodes: readonly NodeRef[]) => nodes.map(({ address }) => address);
 
-async function probePod(context: Context, { node, types, timeoutSeconds }: ProbeRequest) {
+async function probePod(
+  context: Context,
+  { node, types, timeoutSeconds, testWithPod }: ProbeRequest,
+) {
   // A control plane node's change may affect its own API server, so no other server may answer.
   const asked = isControlPlane(node) ? [node] : context.cluster.controlPlane;
   const servers = types.includes("KubeletAnswers") ? addressesOf(asked) : [];
   const answer = await attempt(
-    testOn(context, node, (api, target) =>
-      runProbePod(context, api, { ...target, servers }, timeoutSeconds),
-    ),
+    testWithPod((api, target) => runProbePod(context, api, { ...target, servers }, timeoutSeconds)),
   );
   if (!answer) return [];
   const faultOf = (part: "start" | "pull" | "log") =>
@@ -242,14 +262,14 @@ async function probePod(context: Context, { node, types, timeoutSeconds }: Probe
  */
 async function probePodNetwork(
   context: Context,
-  { node, peers, timeoutSeconds }: ProbeRequest,
+  { node, peers, timeoutSeconds, testWithPod }: ProbeRequest,
 ): Promise<Condition[]> {
   const isOther = ({ hostname }: NodeRef) => hostname !== node.hostname;
   const others = context.cluster.controlPlane.filter(isOther);
   const workers = peers.filter(isOther);
   if (others.length + workers.length === 0) return [];
 
-  const outcome = testOn(context, node, async (api, target) => {
+  const outcome = testWithPod(async (api, target) => {
     if (others.length > 0) {
       const message = "a new pod on it cannot be reached from another node";
       const inbound = { ...target, servers: addressesOf(others) };
@@ -271,16 +291,19 @@ async function probePodNetwork(
 }
 
 /** Tests that a new pod on this node resolves a name through the cluster's DNS. */
-function probeDns(context: Context, { node, config, timeoutSeconds }: ProbeRequest) {
-  const outcome = testOn(context, node, (api, { nodeName }) =>
+function probeDns(context: Context, { node, config, timeoutSeconds, testWithPod }: ProbeRequest) {
+  const outcome = testWithPod((api, { nodeName }) =>
     resolveInTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
   return asConditions(nodeSubject(node, "cluster-dns"), "NamesResolve", outcome);
 }
 
 /** Tests that a new pod on this node reaches a host outside the cluster. */
-function probeEgress(context: Context, { node, config, timeoutSeconds }: ProbeRequest) {
-  const outcome = testOn(context, node, (api, { nodeName }) =>
+function probeEgress(
+  context: Context,
+  { node, config, timeoutSeconds, testWithPod }: ProbeRequest,
+) {
+  const outcome = testWithPod((api, { nodeName }) =>
     connectFromTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
   return asConditions(nodeSubject(node, "egress"), "EgressWorks", outcome);
