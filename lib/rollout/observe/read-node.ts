@@ -211,7 +211,15 @@ async function readInDepth(
     talos.serviceStarts(address),
     api && kubeNode ? listPodsOn(api, kubeNode.metadata.name) : [],
   ]);
-  const conditions = await readOsSettingConditions(context, node, active);
+  const isServing = known.conditions.some(
+    ({ type, status }) => type === "ApiServerReady" && status === "True",
+  );
+  const [conditions, ...others] = await Promise.all([
+    readOsSettingConditions(context, node, active),
+    kubeNode && before?.bootId !== bootId ? compareHardware(context, node, kubeNode, before) : [],
+    isServing ? checkControlPlane(context, context.kubernetes(address), node) : [],
+    isServing ? compareEtcdLinks(context, node, { before, isResumed }) : [],
+  ]);
 
   // Only a working kubelet updates its Node.
   if (kubeNode && !isFailing(known.conditions, "ServiceHealthy", "kubelet")) {
@@ -222,17 +230,7 @@ async function readInDepth(
       ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, now),
     );
   }
-  if (kubeNode && before?.hardware && before.bootId !== bootId) {
-    const hardware = await readHardware(context, node, kubeNode);
-    conditions.push(...hardwareConditions(node, before.hardware, hardware));
-  }
-  if (known.conditions.some(({ type, status }) => type === "ApiServerReady" && status === "True")) {
-    conditions.push(...(await checkControlPlane(context, context.kubernetes(address), node)));
-    if (before?.etcdLinks) {
-      const links = etcdLinkConditions(node, await readEtcdLinks(context, node), before.etcdLinks);
-      conditions.push(...(isResumed ? failing(links) : links));
-    }
-  }
+  conditions.push(...others.flat());
 
   const staticPods =
     known.staticPods ?? (hasStaticPods(active) ? await talos.staticPods(address) : []);
@@ -243,6 +241,28 @@ async function readInDepth(
   });
   const starts = { "": bootId, ...serviceStarts, ...Object.fromEntries(podStarts) };
   return { conditions, inDepth: { bootId, active, starts } };
+}
+
+/** Compares a node's hardware with the snapshot's, if the snapshot has recorded it. */
+async function compareHardware(
+  context: ReadContext,
+  node: NodeRef,
+  kubeNode: KubernetesNode,
+  before: HealthSnapshot | undefined,
+): Promise<Condition[]> {
+  if (!before?.hardware) return [];
+  return hardwareConditions(node, before.hardware, await readHardware(context, node, kubeNode));
+}
+
+/** Compares a node's etcd links with the snapshot's, if the snapshot has recorded them. */
+async function compareEtcdLinks(
+  context: ReadContext,
+  node: NodeRef,
+  { before, isResumed }: InDepthOptions,
+): Promise<Condition[]> {
+  if (!before?.etcdLinks) return [];
+  const links = etcdLinkConditions(node, await readEtcdLinks(context, node), before.etcdLinks);
+  return isResumed ? failing(links) : links;
 }
 
 /** Whether a config declares static pods of the user's own. */
