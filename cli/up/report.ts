@@ -15,6 +15,9 @@ const closingError = /^error: (update|preview) (failed|cancell?ed)$/;
 /** What a cancellation makes of a running step, and of the program. */
 const killedStep = /^error: (signal: \w+|context canceled): running "/;
 const killedProgram = /^error: .*Program exited with non-zero exit code: (SIGINT|-1)$/;
+/** Each of the program's pending requests fails like this, once an error has stopped the engine. */
+const lostEngine =
+  /^error: Running program .*Error: 14 UNAVAILABLE: .*\/@pulumi\/pulumi\/runtime\//s;
 
 /** What one run of Pulumi has reported so far. */
 export class EngineReport {
@@ -70,8 +73,9 @@ export class EngineReport {
   }
 
   /**
-   * Lists the warnings, the errors and whatever the program has printed. It leaves out only the
-   * errors that repeat what the caller says itself: that the run has failed, or was interrupted.
+   * Lists the warnings, the errors and whatever the program has printed. It leaves out the
+   * errors that repeat what the caller says itself: that the run has failed, or was interrupted. After
+   * a resource's error, it also leaves out the program's failures to reach the engine.
    */
   messages(shown: { readonly interruption?: boolean; readonly stop?: boolean } = {}): string[] {
     const steps = this.changes.flatMap(({ step }) => (isPhoebeStep(step) ? step.urn : []));
@@ -80,7 +84,10 @@ export class EngineReport {
         ? (shown.interruption && killedStep.test(text)) ||
           (shown.stop && text.includes(stoppedMessage))
         : closingError.test(text) || (shown.interruption && killedProgram.test(text));
-    return this.#messages.filter((message) => !isRepetition(message)).map(formatMessage);
+    const hasCause = this.#messages.some(({ urn, text }) => urn && text.startsWith("error: "));
+    return this.#messages
+      .filter((message) => !isRepetition(message) && !(hasCause && lostEngine.test(message.text)))
+      .map(formatMessage);
   }
 }
 

@@ -66,6 +66,33 @@ test.each([
   expect(reportOf(begin("update", step), error).messages(shown)).toHaveLength(count);
 });
 
+const unavailableIn = (library: string) => ({
+  diagnosticEvent: {
+    prefix: "error: ",
+    message: `Running program '/project/index.ts' failed with an unhandled exception:
+<ref *1> Error: 14 UNAVAILABLE: No connection established.
+    at /project/node_modules/${library}/runtime/callbacks.js:581:27`,
+  },
+});
+const failedDownload = {
+  diagnosticEvent: { urn: step.urn, prefix: "error: ", message: "failed to download plugin" },
+};
+
+test.each([
+  [
+    "the engine is hidden after its cause",
+    [failedDownload, unavailableIn("@pulumi/pulumi")],
+    false,
+  ],
+  ["the engine is shown without a cause", [unavailableIn("@pulumi/pulumi")], true],
+  ["another server is shown", [failedDownload, unavailableIn("cloud")], true],
+])("the program's failure to reach %s", (_, events, isShown) => {
+  const text = reportOf(...events)
+    .messages()
+    .join();
+  expect(text.includes("UNAVAILABLE")).toBe(isShown);
+});
+
 test.each([
   ["Then run pulumi up again.", "Then run phoebe up --stack home again."],
   ["  PHOEBE_ALLOW=a=1 pulumi up", "  PHOEBE_ALLOW=a=1 phoebe up --stack home"],
