@@ -10,6 +10,8 @@ export const clusterObjects: Record<string, Record<string, string>> = {
     "phoebe-baseline":
       "What was healthy when the current rollout began, which probes worked, and which nodes " +
       "and Helm releases the rollout has changed. phoebe deletes it when the rollout has finished",
+    "phoebe-crds-<release>":
+      "In the namespace of a release with `lifecycle: crds`: the list of its CRDs",
     phoebe: "The Lease that keeps two runs from changing nodes at the same time",
   },
   "Values of a node's record": {
