@@ -107,7 +107,7 @@ function verifyAnswer(
     `The kubeconfig from ${node} was not used, because ${problem}. Another machine may have ` +
       "answered at that address. No app was changed.\n" +
       "Check which machine has the address. Pulumi has stored the answer, so then request a " +
-      `new kubeconfig:\n  pulumi up --replace '${urn}'`,
+      `new kubeconfig:\n  pulumi up --stack ${pulumi.getStack()} --replace '${urn}'`,
   );
   throwForPulumi(error);
 }

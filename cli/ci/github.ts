@@ -150,7 +150,7 @@ export async function findMergedPullRequest({ api, name }: Repository, commit: s
  * a fork can open a pull request with the same commit, and upload anything.
  *
  * @param workflow - The file name of the workflow that previews pull requests.
- * @throws {UserError} If the plan has expired, or cannot be downloaded.
+ * @throws {UserError} If the plan has expired, cannot be downloaded, or may still be saved.
  */
 export async function downloadPlan(
   { api, name }: Repository,
@@ -160,7 +160,8 @@ export async function downloadPlan(
   const query = { ...name, ...largePages };
   const runs = { ...query, workflow_id: workflow, event: "pull_request", head_sha: head.sha };
   const newestFirst = await api.paginate(`GET ${root}/actions/workflows/{workflow_id}/runs`, runs);
-  for (const run of newestFirst.filter((each) => each.head_repository?.id === base.repo.id)) {
+  const own = newestFirst.filter((each) => each.head_repository?.id === base.repo.id);
+  for (const run of own) {
     const previews = { ...query, run_id: Number(run.id), name: "preview" };
     const artifacts = await api.paginate(`GET ${root}/actions/runs/{run_id}/artifacts`, previews);
     for (const artifact of artifacts.toSorted((a, b) => b.id - a.id)) {
@@ -173,6 +174,13 @@ export async function downloadPlan(
       const plan = await readFromZip(Buffer.from(data), "plan.json");
       if (plan) return plan;
     }
+  }
+  // Waiting is no option: the preview may need a reviewer, or the runner that this job occupies.
+  if (own.some(({ status }) => status !== "completed")) {
+    throw new UserError(
+      `The preview of pull request ${number} has not finished. Run this job again once it has. ` +
+        "To run without a plan, start the workflow by hand.",
+    );
   }
   return undefined;
 }

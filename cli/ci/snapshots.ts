@@ -16,6 +16,7 @@ import { isAbsolute, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { argv } from "../../lib/clients/arguments.ts";
 import { runProgram } from "../../lib/clients/process.ts";
+import { commandLine } from "../../lib/util/command-line.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { findGitRoot, isInside } from "../../lib/util/git.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
@@ -106,7 +107,7 @@ async function encryptDuring<T>(
     await encryptNew().catch((error: Error) => {
       throw new UserError(
         `An etcd snapshot of this run is lost, because SOPS failed: ${error.message}\n` +
-          "Take a new one with phoebe backup.",
+          `Take a new one with ${commandLine("backup")}.`,
       );
     });
     return await running;

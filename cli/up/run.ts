@@ -2,6 +2,7 @@
 import { constants } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Arguments } from "../../lib/clients/arguments.ts";
+import { commandLine } from "../../lib/util/command-line.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { refreshIntervalMs, type Screen } from "../screen.ts";
 import { type Engine, startEngine } from "./engine.ts";
@@ -48,7 +49,9 @@ export async function followPulumi(
   screen.draw([]);
 
   if (typeof exit === "string")
-    report.record(`error: Pulumi was ended by ${exit}. If the stack is locked, run pulumi cancel.`);
+    report.record(
+      `error: Pulumi was ended by ${exit}. If the stack is locked, run ${commandLine("cancel")}.`,
+    );
   if (interruption.exitCode)
     return { outcome: "interrupted", exitCode: interruption.exitCode, report };
   return exit === 0

@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
+import { recordPulumiInvocation } from "../../lib/clients/pulumi-process.ts";
 import { parseCluster } from "../../lib/config/cluster.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import {
@@ -65,6 +66,7 @@ export async function loadStack(): Promise<LoadedStack> {
 // Load only once: reading the preview's file deletes it, so a second load would find no limits.
 const loadSelectedStack = oncePerRun(async (): Promise<LoadedStack> => {
   registerCredentials(process.env);
+  recordPulumiInvocation();
   const previews = readConfirmedPreviews();
   const settings = readSettings();
   const secureValues = readSecureValues();

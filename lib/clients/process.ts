@@ -27,6 +27,9 @@ export interface ProgramOptions {
 /** A program failed or timed out. The message is its standard error, on one line. */
 export class ProgramError extends RetryableError {}
 
+/** A program was killed, because it had not ended in time. */
+export class ProgramTimeoutError extends ProgramError {}
+
 /**
  * Environment variables that make Go programs collect garbage less often. By default, talosctl
  * spends a quarter of a short call on garbage collection.
@@ -72,7 +75,7 @@ function run(program: string, args: readonly string[], options: ProgramOptions):
     child.once("error", (error: NodeJS.ErrnoException) => {
       if (signal?.aborted) reject(signal.reason);
       else if (deadline.aborted)
-        reject(new ProgramError(`${command} timed out after ${timeout} s`));
+        reject(new ProgramTimeoutError(`${command} timed out after ${timeout} s`));
       else reject(error.code === "ENOENT" ? new UserError(notInstalled(program)) : error);
     });
     child.once("close", (code, killedBy) => {

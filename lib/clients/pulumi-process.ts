@@ -3,6 +3,8 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
+import { parseArgs } from "node:util";
+import { recordInvocation } from "../util/command-line.ts";
 
 /** A running process. */
 export interface ProcessInfo {
@@ -47,6 +49,36 @@ export function findFrontEnd(): ProcessInfo | undefined {
 /** Returns the command that the user has started, which links a preview to its update. */
 export const findUserCommand = () => findFrontEnd() ?? findPulumiProcess();
 
+/** Reads those options of Pulumi's CLI that it does not pass on. All are absent if that fails. */
+export function readPulumiOptions(): ReturnType<typeof parsePulumiOptions> {
+  const pid = findPulumiProcess()?.pid;
+  try {
+    return parsePulumiOptions(pid ? argumentsOf(pid) : []);
+  } catch {
+    return parsePulumiOptions([]);
+  }
+}
+
+/** Finds `--stack` and `--expect-no-changes` among the arguments of Pulumi's CLI. */
+export function parsePulumiOptions(args: readonly string[]) {
+  const options = {
+    stack: { type: "string", short: "s" },
+    message: { type: "string", short: "m" },
+  } as const;
+  const { values } = parseArgs({ args: [...args], options, strict: false });
+  const expectation = values["expect-no-changes"] ?? process.env.PULUMI_OPTION_EXPECT_NO_CHANGES;
+  return {
+    // Pulumi also accepts `-s=name`.
+    stack: typeof values.stack === "string" ? values.stack.replace(/^=/, "") : undefined,
+    expectsNoChanges: /^(true|1)$/i.test(String(expectation)),
+  };
+}
+
+/** Makes advice repeat the `--stack` of Pulumi's CLI, unless a command of phoebe has started it. */
+export function recordPulumiInvocation(): void {
+  if (!findFrontEnd()) recordInvocation({ stack: readPulumiOptions().stack });
+}
+
 /**
  * Whether Pulumi's CLI prints to a terminal. False if that is unknown. The program's own output is
  * always a pipe.
@@ -86,21 +118,28 @@ function readFromProc(pid: number): ProcessInfo {
     parent: Number(fields[1]),
     name: stat.slice(stat.indexOf("(") + 1, end),
     startTime: String(fields[19]),
-    subcommand: readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")[1],
+    subcommand: argumentsOf(pid)[0],
   };
 }
 
+const argumentsOf = (pid: number) =>
+  process.platform === "linux"
+    ? readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(1)
+    : readColumn(pid, "args").split(" ").slice(1);
+
+const readColumn = (pid: number, column: string) =>
+  execFileSync("ps", ["-o", `${column}=`, "-p", String(pid)], {
+    encoding: "utf8",
+    env: { PATH: process.env.PATH, LC_ALL: "C", TZ: "UTC" },
+  }).trim();
+
 function readFromPs(pid: number): ProcessInfo {
-  const read = (column: string) =>
-    execFileSync("ps", ["-o", `${column}=`, "-p", String(pid)], {
-      encoding: "utf8",
-      env: { PATH: process.env.PATH, LC_ALL: "C", TZ: "UTC" },
-    }).trim();
+  const read = (column: string) => readColumn(pid, column);
   return {
     pid,
     parent: Number(read("ppid")),
     name: basename(read("comm")),
     startTime: read("lstart").replace(/\W/g, ""),
-    subcommand: read("args").split(" ")[1],
+    subcommand: argumentsOf(pid)[0],
   };
 }

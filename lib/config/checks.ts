@@ -366,6 +366,7 @@ const releases = {
 } satisfies Record<string, Check>;
 
 const run = {
+  outage: { against: "Waiting any longer for a cluster that is down, or cannot be reached" },
   "etcd-quorum": {
     against: "Reinstalling nodes, or waiting, after etcd has lost too many members for a quorum",
   },

@@ -105,7 +105,7 @@ export function assertSigned(saved: object, bundle: Bundle, preview: string): vo
   if (signature === signatureOf(content, bundle)) return;
   throw new UserError(
     `Nothing was changed, because ${preview} was edited after the preview saved it. ` +
-      `It may permit more than it shows.\n${previewAgain}.`,
+      `It may permit more than it shows.\n${previewAgain()}.`,
   );
 }
 
@@ -120,7 +120,7 @@ export function readSavedPlan(file: string): SavedPlan {
     const content = JSON.parse(text);
     return { ...savedPlanSchema.parse(content), content };
   } catch {
-    throw new UserError(`${file} is not the plan of a successful preview. ${previewAgain}.`);
+    throw new UserError(`${file} is not the plan of a successful preview. ${previewAgain()}.`);
   }
 }
 
@@ -147,6 +147,6 @@ export function assertSameInputs(
   const more = changed.length > maxNamed ? ` and ${changed.length - maxNamed} more` : "";
   throw new UserError(
     `Nothing was changed, because a file or a secret differs from ${preview}.\n` +
-      `It affects ${changed.slice(0, maxNamed).join(", ")}${more}.\n${previewAgain}.`,
+      `It affects ${changed.slice(0, maxNamed).join(", ")}${more}.\n${previewAgain()}.`,
   );
 }

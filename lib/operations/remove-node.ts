@@ -8,8 +8,11 @@ import { isParsable, roleIn } from "../machine-config/parse.ts";
 import { tryTransition } from "../rollout/actions/pending-change.ts";
 import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
 import { Gates, withGates } from "../rollout/gates/gates.ts";
+import { diagnosing } from "../rollout/gates/record-halt.ts";
+import { runWatched } from "../rollout/gates/watch-waits.ts";
 import { hostnamesIn, messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
+import { rememberDisruption } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
 import { note } from "../rollout/model/events.ts";
 import { findNode } from "../rollout/model/node-names.ts";
@@ -61,7 +64,13 @@ export interface Removal {
  * @throws {StopError} If etcd would lose quorum, data would be lost without being named, the
  *   cluster would lose its endpoint, or a supposedly lost machine still responds.
  */
-export async function removeNode(context: Context, removal: Removal): Promise<void> {
+export function removeNode(context: Context, removal: Removal): Promise<void> {
+  return runWatched(context, removal.peers, (watched) => confirmAndRemove(watched, removal)).catch(
+    diagnosing(context, removal.peers),
+  );
+}
+
+async function confirmAndRemove(context: Context, removal: Removal): Promise<void> {
   const { node, machine, plan } = await planRemoval(context, removal);
   assertLossesNamed(plan.losses, removal.eraseData);
   await removal.askConsent(plan);
@@ -111,8 +120,8 @@ export async function planRemoval(
   }
 
   const machine = await waitFor(context, nameOf(node), () => readIdentifiedMachine(context, node), {
-    code: "member-absent",
     nodes: [node],
+    remedies: () => [{ action: "remove-node", because: "gone", hostnames: [node.hostname] }],
   });
   if (!machine) return { node, plan: nothing };
   if (await isEndpoint(context, node, machine.config, peers)) {
@@ -247,6 +256,7 @@ async function resetMachine(
     await gates.recheck();
     context.report({ type: "phase", phase: "resetting" });
     context.log(`resetting ${nameOf(node)}`);
+    rememberDisruption(context);
     const error = await attempt(context.talos.reset(node.address, { partitions, graceful: true }));
     const assertReset = async () => {
       const { state } = await identify(context, node);
@@ -292,12 +302,15 @@ async function assertAddressReleased(context: Context, node: NodeRef): Promise<v
 async function assertLost(context: Context, node: NodeRef): Promise<void> {
   const seconds = context.cluster.nodeTimeoutSeconds / 10;
   const start = context.clock.now();
-  await waitFor(context, `${nameOf(node)} to stay silent for ${seconds} s`, async () => {
+  const check = async () => {
     const sign = await findSignOfLife(context, node);
     if (sign) {
       throw new StopError({ code: "not-lost", nodes: [node], facts: [sign] });
     }
     if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");
+  };
+  await waitFor(context, `${nameOf(node)} to stay silent for ${seconds} s`, check, {
+    timeoutSeconds: context.cluster.nodeTimeoutSeconds,
   });
 }
 

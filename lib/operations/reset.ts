@@ -3,6 +3,7 @@
 import { roleIn } from "../machine-config/parse.ts";
 import { assertMembersDeclared } from "../rollout/gates/etcd.ts";
 import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
+import { runWatched } from "../rollout/gates/watch-waits.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
 import { note, trackNode } from "../rollout/model/events.ts";
@@ -56,7 +57,11 @@ type Target = PartitionWipe & { readonly node: NodeSpec };
  * cluster. So the state is cleared and the snapshots are archived last, once every node is in
  * maintenance mode. The bootstrap then needs no exception for resets.
  */
-export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
+export function resetCluster(context: Context, request: ResetRequest): Promise<void> {
+  return runWatched(context, request.nodes, (watched) => confirmAndReset(watched, request));
+}
+
+async function confirmAndReset(context: Context, request: ResetRequest): Promise<void> {
   const { nodes } = request;
   const { targets, plan } = await planReset(context, request);
   // Destroying the data is this command's purpose, so confirming the list is consent.

@@ -3,7 +3,11 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
-import { maxListed } from "../rollout/health/facts.ts";
+import { readRolloutSoFar } from "../rollout/gates/halt-error.ts";
+import { describeFault, maxListed } from "../rollout/health/facts.ts";
+import { withoutAllowed } from "../rollout/health/faults.ts";
+import { findWorkloadFaults } from "../rollout/health/regressions.ts";
+import { isReverted, releasesIn } from "../rollout/model/baseline.ts";
 import {
   type Condition,
   condition,
@@ -15,7 +19,13 @@ import {
   unmet,
 } from "../rollout/model/conditions.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
-import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
+import { allowedIn } from "../rollout/model/context.ts";
+import {
+  type Declared,
+  hostnamesOf,
+  isControlPlane,
+  type NodeSpec,
+} from "../rollout/model/declared.ts";
 import type { Finding } from "../rollout/model/finding.ts";
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
@@ -23,6 +33,7 @@ import { isContainerCrashLooping } from "../rollout/model/pods.ts";
 import { hideQuotedValues, showChanges } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { explainNode, quoteError } from "../rollout/observe/causes.ts";
+import { readAppHealth } from "../rollout/observe/cluster-health.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
 import { explainEndpoint } from "../rollout/observe/endpoint.ts";
 import {
@@ -32,6 +43,7 @@ import {
   readEtcdStatus,
   readMembership,
 } from "../rollout/observe/etcd.ts";
+import { readHealthChecks } from "../rollout/observe/health-checks.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { isNodeReady, readyApiServer, reportedVersionsOf } from "../rollout/observe/kubernetes.ts";
 import {
@@ -43,11 +55,14 @@ import {
   type ObservedNode,
 } from "../rollout/observe/observe.ts";
 import { readNodeHealth } from "../rollout/observe/read-node.ts";
+import { membersIn } from "../rollout/observe/symptoms.ts";
 import { diagnose } from "../rollout/plan/diagnosis.ts";
-import { adviseOnMember } from "../rollout/plan/faults.ts";
 import { type PlannedRun, plan as planFrom } from "../rollout/plan/plan.ts";
 import type { Remedy } from "../rollout/stop/remedy.ts";
+import { undoReleases } from "../rollout/stop/remedy.ts";
 import { RetryableError } from "../util/errors.ts";
+import { oneLine } from "../util/lines.ts";
+import { truncate } from "../util/redact.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */
 export interface NodeStatus {
@@ -72,7 +87,9 @@ export interface ClusterStatus {
   readonly diagnosis: readonly Finding[];
   readonly nodes: readonly NodeStatus[];
   readonly problems: readonly string[];
-  /** What to do about the nodes' problems, if they persist. */
+  /** What is broken without affecting the verdict: workloads, and faults that the user allows. */
+  readonly notes: readonly string[];
+  /** The way back from a halt. */
   readonly remedies: readonly Remedy[];
   readonly plan: Plan;
 }
@@ -100,7 +117,11 @@ export async function readStatus(
   const [reachable] = members;
   const membership = reachable && (await orUnknown(readMembership(context, reachable)));
   const check = (node: NodeSpec) => readNodeStatus(context, node, observed, membership);
-  const nodes = await pMap(declared.nodes, check, { concurrency: 8 });
+  const [nodes, apps] = await Promise.all([
+    pMap(declared.nodes, check, { concurrency: 8 }),
+    checkApps(context, planned),
+  ]);
+  const faults = [...apps.faults, ...findUnreadVolumes(planned)];
   // During a known outage the verdict is not "unknown", because the outage explains the failed
   // reads.
   const isOutage =
@@ -121,12 +142,14 @@ export async function readStatus(
   const unpaused = nodes.filter(
     ({ hostname }) => !plan.shown.paused.some((paused) => paused.hostname === hostname),
   );
-  const isUnknown = unpaused.some(
-    ({ state, etcd, kubernetes, conditions }) =>
-      state === "unreachable" ||
-      unmet(conditions).some(({ type }) => type === "Reachable") ||
-      (state === "configured" && [etcd, kubernetes].includes("unknown")),
-  );
+  const isUnknown =
+    faults.some(({ status }) => status === "Unknown") ||
+    unpaused.some(
+      ({ state, etcd, kubernetes, conditions }) =>
+        state === "unreachable" ||
+        unmet(conditions).some(({ type }) => type === "Reachable") ||
+        (state === "configured" && [etcd, kubernetes].includes("unknown")),
+    );
   const differences = [
     diagnosis,
     plan.work.actions,
@@ -135,6 +158,7 @@ export async function readStatus(
     plan.prevented.refusals,
     plan.prevented.blocked,
     unmet(clusterConditions),
+    faults,
     // Only an endpoint that is a virtual IP affects the verdict. `pulumi up` cannot repair any
     // other endpoint, and this computer may have no route to it.
     endpoint.filter(({ reason }) => reason === "VirtualIpDown"),
@@ -163,13 +187,74 @@ export async function readStatus(
       ],
     })),
     // Remove duplicates: every API server reports the cluster-wide problems.
-    problems: [...new Set(messagesOf([...clusterConditions, ...endpoint]))],
-    // Removing a node that a rollout has broken would let the change reach the next node.
-    remedies: isUnfinished
-      ? []
-      : unpaused.flatMap((node) => adviseOnMember(node, node.conditions, observed)),
+    problems: [...messagesOf([...clusterConditions, ...endpoint]), ...listFaults(faults)],
+    notes: listFaults(apps.tolerated),
+    remedies: plan.shown.halt ? await readWayBack(context, planned) : [],
     plan: planFrom({ ...planned, explainedNodes }),
   };
+}
+
+/** Reads storage, the workloads and the user's health checks, as a rollout's baseline does. */
+async function checkApps(
+  context: ReadContext,
+  { declared, observed, workFacts }: PlannedRun,
+): Promise<Record<"faults" | "tolerated", Condition[]>> {
+  if (observed.api.state !== "ready") return { faults: [], tolerated: [] };
+  const api = context.kubernetes(observed.api.address);
+  const nodes = declared.nodes.filter(({ paused }) => !paused);
+  const joined = nodes.filter((node) => nodeObjectOf(observed, node));
+  const scope = { nodes, joined, readAt: context.clusterClock.now() };
+  const answers = await attempt(
+    Promise.all([
+      workFacts?.health ?? readAppHealth(context, api, scope),
+      readHealthChecks(api, context.cluster.healthChecks ?? []),
+    ]),
+  );
+  if (answers instanceof RetryableError) {
+    const unread = requestFailed(`the workloads cannot be read: ${answers.message}`);
+    return {
+      faults: [condition({ kind: "workload", name: "all" }, "Reachable", unread)],
+      tolerated: [],
+    };
+  }
+  const [health, checks] = answers;
+  const ofStorage = health.faults.filter(({ subject }) => subject.kind === "storage");
+  const faults = withoutAllowed(ofStorage, allowedIn(context));
+  const allowed = ofStorage.filter((fault) => !faults.includes(fault));
+  // A plan that has read the cluster's health lists the workloads itself.
+  const workloads = workFacts?.health ? [] : findWorkloadFaults(health);
+  return { faults, tolerated: [...allowed, ...unmet(checks), ...workloads] };
+}
+
+const findUnreadVolumes = ({ symptoms }: PlannedRun) =>
+  [...(symptoms?.volumes ?? [])]
+    .filter(([, volumes]) => volumes === "unread")
+    .map(([hostname]) =>
+      condition(
+        nodeSubject({ hostname }),
+        "Reachable",
+        requestFailed("its volumes cannot be read"),
+      ),
+    );
+
+/** Returns a line for each fault. A tenant chooses a part of a workload's text. */
+function listFaults(faults: readonly Condition[]): string[] {
+  const lines = faults
+    .slice(0, maxListed)
+    .map((each) => truncate(oneLine(describeFault(each)), 400));
+  return faults.length > maxListed ? [...lines, `and ${faults.length - maxListed} more`] : lines;
+}
+
+/** Returns the same advice on going back as the run that has halted. */
+async function readWayBack(context: ReadContext, { declared, observed }: PlannedRun) {
+  const baseline = baselineIn(observed);
+  const peers = declared.nodes.filter(({ paused }) => !paused);
+  const { goBack } = await readRolloutSoFar(context, peers, baseline);
+  const releases = releasesIn(baseline);
+  return [
+    ...(releases.length > 0 ? [undoReleases(releases, context.overrides.allow)] : []),
+    ...(baseline && isReverted(baseline) ? [] : goBack),
+  ];
 }
 
 /** The controllers of Talos that fail for as long as the Kubernetes API is down. */
@@ -183,6 +268,7 @@ function withoutConsequences(
 ): Condition[] {
   const lacksApi = observed.api.state !== "ready";
   const lacksEtcd = isFailing(conditions, "ServiceHealthy", "etcd");
+  const leaderless = hostnamesOf(membersIn(symptoms, "leaderless"));
   const isConsequence = ({ type, reason, subject: { name, part = "" } }: Condition) => {
     switch (type) {
       // Talos removes the control plane's pods from a node whose etcd is unhealthy.
@@ -193,7 +279,7 @@ function withoutConsequences(
       case "ControllerHealthy":
         return lacksApi && apiClients.test(part);
       case "ServiceHealthy":
-        return part === "etcd" && !symptoms?.hasLeader && symptoms?.leaderless.includes(name);
+        return part === "etcd" && !symptoms?.hasLeader && leaderless.includes(name);
       case "EtcdMemberHealthy":
         if (reason === "Alarm" && symptoms?.alarm) return true;
         return lacksEtcd || (reason === "NoLeader" && lacksApi);

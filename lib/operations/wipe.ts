@@ -5,6 +5,7 @@ import type { Partition } from "../clients/talos/api.ts";
 import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
+import { rememberDisruption } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { note, warn } from "../rollout/model/events.ts";
 import { refusedStopOf } from "../rollout/model/finding.ts";
@@ -201,6 +202,7 @@ export function sendWipe(
     await recheckSafety?.();
     context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
     context.report({ type: "phase", hostname: node.hostname, phase: "resetting" });
+    rememberDisruption(context);
     await context.talos.reset(node.address, { partitions, graceful: false });
   });
 }

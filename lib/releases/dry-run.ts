@@ -85,10 +85,7 @@ function verdictOn(object: KubernetesObject, error: unknown): Verdict {
   if (!(error instanceof Error)) return { type: "passes" };
   if (!(error instanceof ApiError)) return { type: "unknown", reason: error.message };
 
-  const text =
-    object.kind === "Secret"
-      ? `HTTP ${error.status}`
-      : error.message.replace(/^\S+ answers \d+: /, "");
+  const text = object.kind === "Secret" ? `HTTP ${error.status}` : error.reason;
   const reason = error.invalidFields.join("; ") || text;
   if (!isRejection(error)) return { type: "unknown", reason };
   return {

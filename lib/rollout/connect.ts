@@ -13,6 +13,7 @@ import { ClientError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
 import type { Context, Overrides } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
+import { memoStoreOf } from "./progress/journal.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -64,6 +65,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     canConnect,
     // Print paths relative to the working directory, which may be a subfolder of the project.
     snapshots: snapshotsIn(relative(".", backupDir) || ".", cluster),
+    memo: memoStoreOf(projectRoot, cluster),
     clock: systemClock,
     clusterClock,
     thisProcess: currentProcess(),

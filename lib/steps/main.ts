@@ -1,6 +1,7 @@
 /** The process that Pulumi starts for every step. `protocol.ts` describes its input and output. */
 
 import { json } from "node:stream/consumers";
+import { recordPulumiInvocation } from "../clients/pulumi-process.ts";
 import { abortOnSignals, abortWhenOrphaned } from "../clients/system.ts";
 import { openSharedJournal } from "../rollout/progress/journal.ts";
 import { UserError } from "../util/errors.ts";
@@ -23,6 +24,7 @@ async function run(request: StepRequest, host: StepHost): Promise<object> {
 }
 
 filterOutput();
+recordPulumiInvocation();
 // Ignore EPIPE: if Pulumi has exited, the abort signal below ends the step.
 for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
 const signal = AbortSignal.any([abortOnSignals(), abortWhenOrphaned()]);

@@ -7,6 +7,7 @@
 import { z } from "zod";
 import { clusterRefSchema, runSettingsSchema } from "../rollout/model/declared.ts";
 import { stepInputSchema, stepRecordSchema } from "../rollout/model/step.ts";
+import { commandLine } from "../util/command-line.ts";
 import { docLink } from "../util/paths.ts";
 import { fromStored, type StoredFormat } from "../util/stored.ts";
 
@@ -42,7 +43,7 @@ export const fromState = <T>(format: StoredFormat<T>, stored: unknown): T =>
   fromStored(format, stored, {
     name: "A step's data in Pulumi's state",
     ifDamaged:
-      "Import an earlier copy of the state with pulumi stack import --file <copy>.\n" +
+      `Import an earlier copy of the state with ${commandLine("stack import")} --file <copy>.\n` +
       "Without a copy, remove the stack and create it again, which adopts the running cluster:\n" +
       `  ${docLink("guides/troubleshoot.md#the-state-is-lost-or-damaged")}`,
   });

@@ -40,11 +40,15 @@ export class ClientError extends RetryableError {
 /** The Kubernetes API answered with a status outside 200-299. */
 export class ApiError extends ClientError {
   readonly status: number;
+  /** The API server's own words, without the URL and the status. */
+  readonly reason: string;
   /** For an invalid object: each field that is wrong, and why, without the field's value. */
   readonly invalidFields: readonly string[];
 
-  constructor(status: number, message: string, invalidFields: readonly string[] = []) {
+  constructor(status: number, reason: string, invalidFields: readonly string[] = [], url?: string) {
+    const message = url ? `${url} answers ${status}: ${reason}` : reason;
     super(status === 429 || status >= 500 ? "unavailable" : "rejected", message);
+    this.reason = reason;
     this.status = status;
     this.invalidFields = invalidFields;
   }

@@ -107,11 +107,7 @@ export class Kubernetes implements KubernetesClient {
     });
     correctClock?.(date);
     if (status < 200 || status >= 300)
-      throw new ApiError(
-        status,
-        `${url} answers ${status}: ${reasonIn(content)}`,
-        invalidFieldsIn(content),
-      );
+      throw new ApiError(status, reasonIn(content), invalidFieldsIn(content), url);
     const answer = content.startsWith("{") ? parseJson(content) : content;
     if (answer === undefined) throw this.#unavailable(`${path} answers with invalid JSON`);
     return (options.verbatim ? answer : removeLineBreaks(answer)) as T;

@@ -67,11 +67,14 @@ export async function confirmQuorumLost(context: Context, nodes: readonly NodeSp
 
   const seconds = context.cluster.nodeTimeoutSeconds / 10;
   const end = context.clock.now() + seconds;
-  return waitFor(context, `etcd to stay without quorum for ${seconds} s`, async () => {
+  const check = async () => {
     const isOver = context.clock.now() >= end;
     const current = await readMembersWithoutQuorum(context, nodes);
     if (!isOver) throw new RetryableError("no quorum so far");
     return current;
+  };
+  return waitFor(context, `etcd to stay without quorum for ${seconds} s`, check, {
+    timeoutSeconds: context.cluster.nodeTimeoutSeconds,
   });
 }
 

@@ -15,6 +15,7 @@ import {
   installNode,
 } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
+import { runWatched } from "../../rollout/gates/watch-waits.ts";
 import { allowedIn, type Context } from "../../rollout/model/context.ts";
 import {
   isControlPlane,
@@ -96,7 +97,11 @@ interface PlannedMember extends Member {
  * @throws {StopError} Before anything is erased, if etcd has or may have quorum without `replace`,
  *   if the snapshot is not this cluster's, or if data would be lost without being named.
  */
-export async function restoreCluster(
+export function restoreCluster(context: Context, request: RestoreRequest) {
+  return runWatched(context, request.nodes, (watched) => restoreOrResume(watched, request));
+}
+
+async function restoreOrResume(
   context: Context,
   request: RestoreRequest,
 ): Promise<"restored" | "resumed"> {

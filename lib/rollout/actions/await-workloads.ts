@@ -22,7 +22,6 @@ import { readBaseline } from "../observe/baseline.ts";
 import { anyApiServer, withApi } from "../observe/kubernetes.ts";
 import { explainWorkloads } from "../observe/pod-errors.ts";
 import { readRelease } from "../observe/release.ts";
-import { switchOn } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
 import { type Remedy, repair, undoReleases } from "../stop/remedy.ts";
 
@@ -131,7 +130,7 @@ async function notReadyError(
   const wasFailing = failed.every((each) => hadFailed(each, cluster.baseline));
   const remedies: (Remedy | false)[] = [
     mayBeSlow && { action: "wait", limit: "timeout in its release.yaml" },
-    silent.length > 0 && switchOn(silent),
+    silent.length > 0 && ({ action: "bring-back", hostnames: silent } as const),
     wasFailing
       ? repairOldFailure
       : hasChangedRelease(cluster.baseline) && undoReleases([name], context.overrides.allow),

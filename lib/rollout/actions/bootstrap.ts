@@ -9,6 +9,7 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
 import { type Condition, retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
+import { rememberDisruption } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, waitFor } from "../model/wait.ts";
@@ -87,7 +88,7 @@ function findNodeWithEtcdData(
     if (!member) retryUnlessMet(unanswered);
     return member;
   };
-  return waitFor(context, "every control plane node to answer before the bootstrap", check, {
+  return waitFor(context, "every control plane node to answer", check, {
     code: "etcd-data-unknown",
     explain: () => explainNodes(context, controlPlane),
     remedies: (unmet) => (unmet.some(mayNeedOtherConfig) ? [{ action: "fix" }] : []),
@@ -178,6 +179,7 @@ export async function startEtcd(
   node: NodeRef,
   snapshot?: SnapshotFile,
 ): Promise<void> {
+  rememberDisruption(context);
   context.report({ type: "phase", phase: snapshot ? "restoring" : "bootstrapping" });
   context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
   const explain = () => explainNode(context, node);

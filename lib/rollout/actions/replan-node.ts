@@ -12,12 +12,7 @@ import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model
 import { exceeds, impactOf, type Phase } from "../model/plan.ts";
 import type { NodeApproval } from "../model/step.ts";
 import { waitFor } from "../model/wait.ts";
-import {
-  type ConfiguredNode,
-  type Observed,
-  type ObservedNode,
-  observe,
-} from "../observe/observe.ts";
+import { type Observed, type ObservedNode, observe } from "../observe/observe.ts";
 import { findOutdatedKubernetes } from "../observe/running.ts";
 import { type NodePlan, planNode, type Task } from "../plan/node.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
@@ -44,14 +39,32 @@ export const approvedImpactOf = ({ approval, node }: NodeStep) =>
   approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
 
 /** Observes the node, waiting until the answers are complete, and plans its remaining tasks. */
-export async function planRound(context: Context, step: NodeStep): Promise<Round> {
+export function planRound(context: Context, step: NodeStep): Promise<Round> {
+  const { clock, cluster } = context;
+  let endsAt = Infinity;
+  // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
+  // assume that it has joined, and let the safety checks decide whether the task needs the API.
+  const check = async () => {
+    const { round, hasWaited } = await awaitAnswer(context, step);
+    if (hasWaited || endsAt === Infinity) endsAt = clock.now() + cluster.nodeTimeoutSeconds / 10;
+    if (clock.now() < endsAt) assertObservationComplete(context, round);
+    return round;
+  };
+  return waitFor(context, nameOf(step.node), check, {
+    timeoutSeconds: 2 * cluster.nodeTimeoutSeconds,
+    endsAt: () => endsAt,
+    nodes: [step.node],
+  });
+}
+
+function awaitAnswer(context: Context, step: NodeStep) {
   const { hostname } = step.node;
   // The rest of the control plane is only needed for its Kubernetes version and its API servers.
   const needsPeers = step.kind !== "upgrade" && step.approval?.isNewCluster === false;
   const peers = needsPeers
     ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
     : [];
-  let answeredAt: number | undefined;
+  let hasWaited = false;
   let observedNode: ObservedNode | undefined;
 
   return waitFor(
@@ -63,27 +76,20 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
       if (observedNode?.state === "unreachable") {
         if (observedNode.movedTo)
           throw new StopError(absenceStopOf([{ ...observedNode, node: step.node }]));
-        answeredAt = undefined;
+        hasWaited = true;
         throw new RetryableError(observedNode.reason);
       }
-      answeredAt ??= context.clock.now();
 
       const round = planFrom(context, step, observed);
       if (observedNode?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
         throw new RetryableError(
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
-      // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
-      // assume that it has joined, and let the safety checks decide whether the task needs the API.
-      const inGracePeriod =
-        context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
-      if (inGracePeriod && observedNode?.state === "configured")
-        assertObservationComplete(observedNode, round);
-      return round;
+      return { round, hasWaited };
     },
     { code: "node-absent", nodes: [step.node] },
   ).catch((error) => {
-    // The advice for an absent node includes erasing it, which a node that answers never needs.
+    // A node that answers at another address needs other advice than one that is absent.
     if (
       error instanceof TimeoutError &&
       observedNode?.state === "unreachable" &&
@@ -95,13 +101,16 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
 }
 
 function assertObservationComplete(
-  { details }: ConfiguredNode,
-  { tasks, findings, observed }: Round,
+  { memo }: Context,
+  { node, tasks, findings, observed }: Round,
 ): void {
+  const machine = observed.nodes.get(node.hostname);
+  const details = machine?.state === "configured" && machine.details;
   if (!details || tasks.length + withSeverity("refusal", findings).length === 0) return;
   if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
-  // The API server is briefly down after a boot, which must not be treated as an outage.
-  if (details.joined && observed.api.state !== "ready")
+  // The API server is briefly down after a boot, which must not be treated as an outage. The
+  // plan may already have waited for that.
+  if (details.joined && observed.api.state !== "ready" && !memo.read()?.lacksApi)
     throw new RetryableError("no API server is ready");
 }
 

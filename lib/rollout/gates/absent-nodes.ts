@@ -6,20 +6,26 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { ReadContext } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
+import { hostnamesOf, type NodeRef, nameOf } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
 import { orUnknown } from "../model/wait.ts";
+import { readBaseline } from "../observe/baseline.ts";
 import { findMissingQuorum } from "../observe/etcd-rules.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { findMachine } from "../observe/observe.ts";
 import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
-import { correctAddress, switchOn } from "../stop/catalog.ts";
+import { adviseOnLockOut } from "../plan/lost-data.ts";
+import { bringBack, correctAddress } from "../stop/catalog.ts";
 import { factsOf } from "../stop/error.ts";
-import { repair } from "../stop/remedy.ts";
+import { type Remedy, repair } from "../stop/remedy.ts";
 import { remediesOf, type Stop, type StopNode } from "../stop/stop.ts";
 
 /** A node that does not answer at its declared address. */
-export type AbsentNode = UnreachableNode & { readonly node: NodeRef };
+export interface AbsentNode extends UnreachableNode {
+  readonly node: NodeRef;
+  /** The advice for the case that the rollout's own change has cut the node off. */
+  readonly lockOut?: readonly Remedy[];
+}
 
 /** Lists those of these nodes that do not answer, each with its likely cause. */
 export async function findAbsentNodes(
@@ -30,10 +36,11 @@ export async function findAbsentNodes(
   const read = async (node: NodeRef) => {
     const machine = await findMachine(context, node);
     if (machine.state !== "unreachable") return [];
-    return {
-      ...(await explainUnreachable(context, node, machine, findNode(kubeNodes, node))),
-      node,
-    };
+    const kubeNode = findNode(kubeNodes, node);
+    const absence = { ...(await explainUnreachable(context, node, machine, kubeNode)), node };
+    if (!kubeNode || absence.answersAt || absence.isRestarting) return absence;
+    const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
+    return { ...absence, lockOut: adviseOnLockOut(node, kubeNode, baseline) };
   };
   return (await pMap(nodes, read, { concurrency: 8 })).flat();
 }
@@ -51,7 +58,7 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
       absent.length > 1 ? `${node.hostname}: ${reason}` : reason,
     ),
     remedies: [
-      ...(off.length > 0 ? [switchOn(off)] : []),
+      ...(off.length > 0 ? bringBack(off) : []),
       ...absent.flatMap(({ node, answersAt, movedTo, hasStaticAddress }) => {
         if (movedTo) return correctAddress(node.hostname, movedTo, hasStaticAddress);
         return answersAt ? checkRoute(node) : [];
@@ -86,40 +93,34 @@ export async function withAbsentNodes(
   const absentNodes = absent.map(({ node }) => node);
   // If nothing answers, the cluster may well be healthy, and only this computer cut off.
   const isCutOff = !kubeNodes && absent.length === peers.length + paused.length;
-  if (isCutOff && !absentNodes.every((node) => isAmong(named, node)))
-    return { ...stop, remedies: [checkConnection, ...(stop.remedies ?? [])] };
+  if (isCutOff && !absentNodes.every((node) => isAmong(named, node))) {
+    const remedies = [...(stop.remedies ?? []), ...bringBack(hostnamesOf(absentNodes))];
+    return { ...stop, facts: ["no node can be reached", ...facts], remedies };
+  }
 
   const quorum = findMissingQuorum(controlPlane, (node) => isAmong(absentNodes, node));
   if (!kubeNodes && named.length === 0 && quorum.length > 0) {
     const absence = absenceStopOf(absent);
     const others = remediesOf(stop).filter(({ action }) => !["wait", "repair"].includes(action));
-    const hostnames = quorum.map(({ hostname }) => hostname).join(", ");
     return {
       ...absence,
-      facts: [
-        ...(absence.facts ?? []),
-        `etcd has no quorum without ${hostnames}`,
-        ...factsOf(stop).slice(-1),
-      ],
+      facts: [...(absence.facts ?? []), ...factsOf(stop).slice(-1)],
       remedies: [...(absence.remedies ?? []), ...others],
     };
   }
 
   // A stop already has advice for the nodes that it names.
   const further = absent.filter(({ node, movedTo }) => movedTo || !isAmong(named, node));
+  const lockOuts = absent.flatMap(({ lockOut = [] }) => lockOut);
   return {
     ...stop,
     facts: [...facts, ...further.map(describeAbsence)],
-    remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? [])],
+    remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? []), ...lockOuts],
   };
 }
 
 const checkRoute = ({ hostname, address }: NodeRef) =>
   repair(`Check that ${hostname} has the address ${address}, and this computer's route to it.`);
-
-const checkConnection = repair(
-  "No node answers. Check this computer's connection to the nodes, and that they are switched on.",
-);
 
 const isAmong = (nodes: readonly StopNode[], { hostname }: StopNode) =>
   nodes.some((node) => node.hostname === hostname);

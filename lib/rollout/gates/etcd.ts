@@ -4,19 +4,21 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import {
-  alarmIn,
   checkMembers,
   isMemberOf,
   type Membership,
   memberName,
-  readEtcdStatus,
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import { etcdAlarms } from "../stop/catalog.ts";
+import { baselineIn, observe } from "../observe/observe.ts";
+import { readEtcdSymptoms } from "../observe/symptoms.ts";
+import { findEtcdOutage, findStoppedMembers } from "../plan/etcd-faults.ts";
 import { StopError } from "../stop/error.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import type { Stop } from "../stop/stop.ts";
+import { kindOf, withRemedies } from "../stop/stop.ts";
+import { findSnapshotToAdvise } from "./snapshot.ts";
 
 /**
  * Compares etcd's members with the declared control plane.
@@ -86,12 +88,20 @@ async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boo
   return failures.some(({ component }) => component === "etcd" || component === "boot");
 }
 
-/** Replaces a stop that blames the Kubernetes API, if an alarm of etcd is the cause. */
-export async function withEtcdAlarm(context: ReadContext, stop: Stop): Promise<Stop> {
-  if (stop.code !== "api-unavailable") return stop;
-  const statuses = context.cluster.controlPlane.map((node) => readEtcdStatus(context, node));
-  const alarm = alarmIn(await Promise.all(statuses));
-  if (!alarm) return stop;
-  const { message, remedies } = etcdAlarms[alarm];
-  return { ...stop, code: "etcd-alarm", facts: [message], remedies };
+/**
+ * Adds the diagnosis of etcd to a stop that etcd may have caused. An alarm replaces a stop that blames
+ * the Kubernetes API.
+ */
+export async function withEtcdDiagnosis(context: ReadContext, stop: Stop): Promise<Stop> {
+  const topics = ["unreachable", "unhealthy", "api", "etcd", "peers", "regression"];
+  if (!topics.includes(kindOf(stop).topic ?? "")) return stop;
+  const observed = await observe(context, context.cluster.controlPlane);
+  const etcd = await readEtcdSymptoms(context, observed);
+  const outage = findEtcdOutage(etcd, findSnapshotToAdvise(context));
+  const findings = outage ? [outage] : findStoppedMembers(etcd, baselineIn(observed));
+  const facts = findings.map(({ message }) => message);
+  const remedies = findings.flatMap((finding) => finding.remedies);
+  if (outage?.check === "etcd-alarm" && stop.code === "api-unavailable")
+    return { ...stop, code: "etcd-alarm", facts, remedies };
+  return withRemedies({ ...stop, facts: [...facts, ...(stop.facts ?? [])] }, remedies);
 }

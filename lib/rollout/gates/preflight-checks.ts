@@ -21,7 +21,6 @@ import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { EtcdMembers, ExpectedStop, PreflightResult, PreflightScope } from "../model/plan.ts";
 import { controllerOf } from "../model/pods.ts";
-import { readyConditionOf } from "../model/ready-condition.ts";
 import { skipsIn } from "../model/skips.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
@@ -123,10 +122,7 @@ function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): 
   return lasting({ code: "two-members", about: source, remedies }, name);
 }
 
-/**
- * Returns a stop for each required node that is still unreachable. A node whose Node has been
- * NotReady for a whole node timeout is not waited for again, nor is a node that DHCP has moved.
- */
+/** Returns a stop for each required node that is still unreachable. The plan has waited for it. */
 async function findAbsenceStops(
   context: ReadContext,
   { absent, reboots, upgradesKubernetes }: PreflightScope,
@@ -134,23 +130,18 @@ async function findAbsenceStops(
 ): Promise<ExpectedStop[]> {
   const stopFor = (absence: AbsentNode): ExpectedStop => {
     const { node } = absence;
-    if (absence.movedTo) return lasting(absenceStopOf([absence]));
-    const ready = readyConditionOf(findNode(nodes, node));
-    const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
-    const { nodeTimeoutSeconds } = context.cluster;
-    const isOverdue =
-      context.clusterClock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
     // These changes need every control plane node, so pausing this one would not help.
     const isNeededMember =
       isControlPlane(node) && (upgradesKubernetes || reboots.some(isControlPlane));
     const stop: Stop = absence.answersAt
       ? absenceStopOf([absence])
       : {
-          code: isNeededMember ? "member-absent" : "node-absent",
+          code: isNeededMember ? "no-answer" : "node-absent",
           nodes: [node],
           facts: [describeAbsence(absence)],
+          remedies: absence.lockOut,
         };
-    return { id: node.hostname, stop, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
+    return { id: node.hostname, stop, waitSeconds: 0 };
   };
   return (await findAbsentNodes(context, absent, nodes)).map(stopFor);
 }

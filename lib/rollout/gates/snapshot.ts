@@ -40,3 +40,12 @@ export function hasRecentSnapshot({ snapshots }: ReadContext): boolean {
   const newest = snapshots.newest();
   return newest?.label.startsWith("before-") === true && newest.ageSeconds < maxAgeSeconds;
 }
+
+/**
+ * Returns the path of the newest snapshot, unless that is a member's rescued data. Such a file may
+ * be damaged, or hold the state that an interrupted restore was meant to replace.
+ */
+export function findSnapshotToAdvise({ snapshots }: ReadContext): string | undefined {
+  const newest = snapshots.newest();
+  return newest?.label.startsWith("rescued-") ? undefined : newest?.path;
+}

@@ -1,6 +1,6 @@
 /** Keeps a control plane node from rebooting while Talos cannot render its static pods. */
 
-import { quoteFault } from "../health/facts.ts";
+import { withQuotedErrors } from "../health/facts.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
 import { renderingFaultsIn, UnmetError } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
@@ -31,10 +31,7 @@ export async function waitForStaticPodRendering(
     const conditions = controllerConditions(node, failures, now);
     const faults = withoutAllowed(renderingFaultsIn(conditions), allowedIn(context));
     if (faults.length === 0 || (await talos.apiServerState(node.address)) === "down") return;
-    throw new UnmetError(
-      faults.map((fault) => quoteFault(fault, [config])),
-      faults,
-    );
+    throw new UnmetError(withQuotedErrors(faults, [config]));
   };
   await waitFor(context, `${nameOf(node)} to render its control plane pods`, check, {
     code: "pods-not-rendered",

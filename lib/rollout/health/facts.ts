@@ -21,3 +21,7 @@ export function quoteFault({ message, error }: Condition, configs: readonly stri
   const words = oneLine(hideQuotedValues(error, configs));
   return `${message}: ${words}`;
 }
+
+/** Returns copies of these conditions, whose messages are those of `quoteFault`. */
+export const withQuotedErrors = (faults: readonly Condition[], configs: readonly string[]) =>
+  faults.map((fault) => ({ ...fault, message: quoteFault(fault, configs) }));

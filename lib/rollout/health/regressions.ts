@@ -344,7 +344,11 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
 }
 
 /** The workloads that lack replicas, whether or not they did before. */
-export const findWorkloadFaults = ({ workloads, joined, readAt }: ClusterHealth) =>
+export const findWorkloadFaults = ({
+  workloads,
+  joined,
+  readAt,
+}: Omit<ClusterHealth, "unverified">) =>
   workloadsIn(workloads, { compared: joined, changed: [], now: readAt })
     .filter(({ unavailable }) => unavailable > 0)
     .map((workload) => workloadCondition(workload));

@@ -315,10 +315,12 @@ export class UnmetError extends RetryableError {
   /** The conditions behind the problems, if any. The timeout's error names their nodes. */
   readonly conditions: readonly Condition[];
 
-  constructor(problems: readonly string[], conditions: readonly Condition[] = []) {
-    super(problems.join("; "));
-    this.problems = problems;
-    this.conditions = conditions;
+  /** @param found - Each problem as text, or as a condition whose message is ready to be shown. */
+  constructor(found: readonly string[] | readonly Condition[]) {
+    const problems = new Set(found.map((each) => (typeof each === "string" ? each : each.message)));
+    super([...problems].join("; "));
+    this.problems = [...problems];
+    this.conditions = found.filter((each) => typeof each !== "string");
   }
 }
 
@@ -335,5 +337,5 @@ export const unansweredBy = (node: { hostname: string; address: string }, reason
 
 /** Makes `waitFor` retry, with the conditions' messages, unless all of them are True. */
 export function retryUnlessMet(conditions: readonly Condition[]): void {
-  if (unmet(conditions).length > 0) throw new UnmetError(messagesOf(conditions), unmet(conditions));
+  if (unmet(conditions).length > 0) throw new UnmetError(unmet(conditions));
 }

@@ -6,6 +6,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { ClusterClock } from "../../clients/kubernetes/cluster-clock.ts";
 import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
+import type { Stop } from "../stop/stop.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { ProgressEvent } from "./events.ts";
 
@@ -27,6 +28,26 @@ export interface SnapshotStore {
    * if there were no snapshots.
    */
   archive(): string | undefined;
+}
+
+/**
+ * What this computer remembers about a cluster, for the times when the cluster cannot be asked. It
+ * only decides how long a run waits (plan/patience.ts).
+ */
+export interface Memo {
+  /** When an unfinished run last disrupted something, in seconds since the Unix epoch. */
+  readonly disruptedAt?: number;
+  /** The hostnames of the nodes for which this run's plan has waited in vain. */
+  readonly silent?: readonly string[];
+  /** Whether this run's plan has waited in vain for the Kubernetes API. */
+  readonly lacksApi?: boolean;
+}
+
+/** Keeps the memo of one cluster. Its methods never throw. */
+export interface MemoStore {
+  /** Undefined if no run on this computer has written a memo, or if it cannot be read. */
+  read(): Memo | undefined;
+  write(memo: Memo): void;
 }
 
 /** Identifies the phoebe process that is changing the cluster. */
@@ -66,6 +87,12 @@ export interface ReadContext {
   /** Whether something accepts connections at a URL such as `https://10.0.0.8:6443`. */
   canConnect(url: string): Promise<boolean>;
   readonly snapshots: SnapshotStore;
+  readonly memo: MemoStore;
+  /**
+   * Called at the start of each wait that has the default timeout. The function that it returns says
+   * after each failed attempt whether to go on, given the stop that would end the wait.
+   */
+  readonly watchWait?: () => (stop: Stop) => Promise<boolean>;
   readonly clock: Clock;
   /**
    * The only clock to compare with a timestamp from the cluster. Read it before the request for
@@ -87,3 +114,7 @@ export interface Context extends ReadContext {
   /** Renders a minimal config that lets an older, already installed Talos boot for its upgrade. */
   renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
 }
+
+/** Remembers that nodes or the API may now go away for a while. Call it before the request. */
+export const rememberDisruption = ({ memo, clock }: ReadContext) =>
+  memo.write({ silent: memo.read()?.silent, disruptedAt: clock.now() });

@@ -166,3 +166,7 @@ export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostn
 /** Returns a sorted copy, so that reordering the stack file does not show as a change in Pulumi. */
 export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>
   nodes.toSorted((a, b) => (a.hostname < b.hostname ? -1 : 1));
+
+/** Lists the hostnames of these nodes. */
+export const hostnamesOf = (nodes: readonly Pick<NodeRef, "hostname">[]) =>
+  nodes.map(({ hostname }) => hostname);

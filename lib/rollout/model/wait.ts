@@ -14,7 +14,7 @@ import type { Wait } from "./events.ts";
 
 /** The timeout of a wait, and how to build the error if the wait times out. */
 export interface WaitOptions {
-  /** The default is the stack's `nodeTimeout`. */
+  /** The default is the stack's `nodeTimeout`, which the context's `watchWait` may cut short. */
   readonly timeoutSeconds?: number;
   /** The pause between two attempts grows with the wait, up to this limit. The default is 15. */
   readonly maxPauseSeconds?: number;
@@ -37,7 +37,7 @@ export interface WaitOptions {
 }
 
 /** The clock, logger, abort signal and default timeout that a wait needs. */
-export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
+export type WaitContext = Pick<ReadContext, "log" | "report" | "signal" | "watchWait"> & {
   readonly clock: Clock;
   readonly cluster: { readonly nodeTimeoutSeconds: number };
 };
@@ -64,6 +64,7 @@ export async function waitFor<T>(
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
   const noticeFor = noticeWriter(context);
+  const isWorthWaiting = watcherOf(context, options);
   let explanation = { at: 0, lines: [] as readonly string[] };
 
   for (;;) {
@@ -80,11 +81,12 @@ export async function waitFor<T>(
     if (explain && elapsed >= Math.min(explanation.at + logIntervalSeconds, timeoutSeconds))
       explanation = { at: elapsed, lines: await explain() };
     const cause = [...explanation.lines, result.message].join("; ");
-    const stop = { code, waited: { what, seconds: elapsed }, facts: explanation.lines };
-    if (elapsed >= timeoutSeconds) throw timeoutError(stop, result, options);
+    const waited = { what, seconds: elapsed };
+    const stop = timeoutStopOf({ code, waited, facts: explanation.lines }, result, options);
+    if (!(await isWorthWaiting(stop, timeoutSeconds - elapsed))) throw new TimeoutError(stop);
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
-    const notice = noticeFor(reason, () => timeoutError(stop, result, options).stop);
+    const notice = noticeFor(reason, () => stop);
     const workloads = options.workloads?.();
     const plainReason = plainReasonOf(result, elapsed);
     const { topic } = kindOf({ code });
@@ -102,6 +104,12 @@ export async function waitFor<T>(
     }
     await sleep(context, pauseAfter(elapsed, 0.5, options.maxPauseSeconds ?? 15));
   }
+}
+
+/** Returns a function that says after each failed attempt whether a wait goes on. */
+function watcherOf({ watchWait }: WaitContext, { timeoutSeconds }: WaitOptions) {
+  const watch = timeoutSeconds === undefined ? watchWait?.() : undefined;
+  return (stop: Stop, secondsLeft: number) => secondsLeft > 0 && (watch?.(stop) ?? true);
 }
 
 /** After this time, a wait is unusual enough that the user may want to step in. */
@@ -125,12 +133,12 @@ function plainReasonOf(error: RetryableError, elapsed: number): string | undefin
       ({ type, reason }) => type === "MachineRunning" && reason === "booting",
     ),
   );
-  const simplify = (problem: string) => {
-    const cause = error.conditions.find(({ message }) => problem.includes(message));
-    if (cause && booting.includes(cause.subject.name)) return `${cause.subject.name} is booting`;
-    return (cause && describeBriefly(cause)) ?? problem;
-  };
-  return truncate(abbreviate([...new Set(error.problems.map(simplify))], "; "), 400);
+  const simplify = (cause: Condition) =>
+    booting.includes(cause.subject.name)
+      ? `${cause.subject.name} is booting`
+      : (describeBriefly(cause) ?? cause.message);
+  const problems = error.conditions.length > 0 ? error.conditions.map(simplify) : error.problems;
+  return truncate(abbreviate([...new Set(problems)], "; "), 400);
 }
 
 /** Returns a short form for the conditions whose messages quote an error. */
@@ -165,7 +173,7 @@ export function noticeWriter({ clock, log }: WaitContext) {
 function adviceDuringWait(stop: Stop): string {
   const { topic, remedies } = kindOf(stop);
   const byHand = [...(stop.remedies ?? []), ...remedies].find(({ action }) =>
-    ["repair", "uncordon"].includes(action),
+    ["bring-back", "repair", "uncordon"].includes(action),
   );
   const advice = byHand ? `if stuck: ${describeRemediesInline([byHand])}` : "still waiting.";
   return topic ? `${advice} See ${runbook[topic]}.` : advice;
@@ -178,14 +186,14 @@ function adviceDuringWait(stop: Stop): string {
 export const pauseAfter = (elapsed: number, minSeconds: number, maxSeconds: number) =>
   Math.min(Math.max(minSeconds, elapsed / 20), maxSeconds);
 
-function timeoutError(stop: Stop, last: RetryableError, options: WaitOptions): TimeoutError {
+function timeoutStopOf(stop: Stop, last: RetryableError, options: WaitOptions): Stop {
   const { problems = [last.message], conditions = [] } = last instanceof UnmetError ? last : {};
-  return new TimeoutError({
+  return {
     ...stop,
     nodes: options.nodes ?? hostnamesIn(conditions).map((hostname) => ({ hostname })),
     facts: [...(stop.facts ?? []), ...problems],
     remedies: options.remedies?.(conditions),
-  });
+  };
 }
 
 function endOfWait({ endsAt }: WaitOptions, timeoutAt: number): number | undefined {

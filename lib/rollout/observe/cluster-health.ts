@@ -17,7 +17,7 @@ import {
   unmet,
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
-import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { hostnamesOf, isControlPlane, type NodeRef } from "../model/declared.ts";
 import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { hasCrashedRecently } from "../model/pods.ts";
@@ -55,9 +55,8 @@ export async function readClusterHealth(
   const readNode = async (node: NodeRef) =>
     (await readConfirmedHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) }))
       .conditions;
-  const [workloads, storage, ...conditions] = await Promise.all([
-    listWorkloads(api),
-    attempt(readStorage(context, api)),
+  const [apps, ...conditions] = await Promise.all([
+    readAppHealth(context, api, { nodes, joined, readAt }),
     baseline && hasBegun(baseline) ? checkLoadBalancers(context, api, baseline) : [],
     ...joined.map(readNode),
     orUnreachable({ kind: "control plane", name: "etcd" }, checkEtcd(context, controlPlane)),
@@ -67,6 +66,32 @@ export async function readClusterHealth(
         checkApiServer(context, node),
       ),
     ),
+  ]);
+  const faults = [...unmet(conditions.flat()), ...apps.faults];
+  return {
+    ...apps,
+    unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
+    // Remove duplicates: every API server reports the same leader election faults.
+    faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
+  };
+}
+
+/**
+ * Reads the part of `readClusterHealth` that is about storage and the workloads.
+ *
+ * @param scope.joined - Those of the nodes that have joined the cluster.
+ * @param scope.readAt - The cluster's time before the first request.
+ * @throws {ClientError} If the workloads cannot be read.
+ */
+export async function readAppHealth(
+  context: ReadContext,
+  api: KubernetesClient,
+  scope: Record<"nodes" | "joined", readonly NodeRef[]> & { readonly readAt: number },
+): Promise<Omit<ClusterHealth, "unverified">> {
+  const { nodes, joined, readAt } = scope;
+  const [workloads, storage] = await Promise.all([
+    listWorkloads(api),
+    attempt(readStorage(context, api)),
   ]);
   const bootTimes = await readBootTimes(context, joined, workloads.pods, readAt);
   const report =
@@ -84,18 +109,14 @@ export async function readClusterHealth(
     (each) =>
       each.type === "VolumesAvailable" || !("waitPolicy" in each) || each.waitPolicy !== "no-wait",
   );
-  const faults = unmet([...conditions.flat(), ...ofStorage]);
   const isOutdated = (name: string) =>
     report.conditions.some(
       ({ type, subject }) => type === "StatusCurrent" && subject.part === name,
     );
-  const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
     readAt,
     joined: hostnamesOf(joined),
-    unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
-    // Remove duplicates: every API server reports the same leader election faults.
-    faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
+    faults: unmet(ofStorage),
     workloads: { ...workloads, nodes, bootTimes },
     unknownStorage: report.unknown,
     refreshedAt: Object.fromEntries(

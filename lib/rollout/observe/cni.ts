@@ -3,8 +3,15 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isCniConfigPath } from "../../config/apps/cni.ts";
-import { type Controller, ownerOf, workloadsIn } from "../health/workloads.ts";
+import {
+  type Controller,
+  ownerOf,
+  type Workload,
+  type WorkloadPod,
+  workloadsIn,
+} from "../health/workloads.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
+import { isUnverified } from "../model/node-state.ts";
 import { readyConditionOf } from "../model/ready-condition.ts";
 import { isNodeReady, listItems } from "./kubernetes.ts";
 import { explainWorkloads } from "./pod-errors.ts";
@@ -39,9 +46,12 @@ async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
 /** Whether a CNI plugin is installed. Until then no Node can be Ready. */
 export const hasCni = async (api: KubernetesClient) => (await listCniDaemonSets(api)).length > 0;
 
+/** How long an agent may take to become Ready, as after its node has booted. */
+const agentStartSeconds = 180;
+
 /**
- * Whether a CNI plugin is installed, and ready wherever a kubelet runs. A node that is switched off
- * says nothing about the plugin.
+ * Whether a CNI plugin is installed, and nothing shows that it is broken. A node that is switched off
+ * or is in the middle of a change says nothing about the plugin, and neither does a new agent.
  *
  * @param now - Seconds since the Unix epoch.
  */
@@ -51,7 +61,7 @@ export async function isCniHealthy(
   now: number,
 ): Promise<boolean> {
   const reporting = nodes.filter(
-    (node) => (readyConditionOf(node)?.status ?? "Unknown") !== "Unknown",
+    (node) => (readyConditionOf(node)?.status ?? "Unknown") !== "Unknown" && !isUnverified(node),
   );
   const daemonSets = await listCniDaemonSets(api);
   const namespaces = [...new Set(daemonSets.map(({ metadata }) => metadata.namespace))];
@@ -62,7 +72,10 @@ export async function isCniHealthy(
     { controllers, pods, apiServices: [], nodes: [] },
     { compared, changed: [], now },
   ).filter(({ kind }) => kind === "DaemonSet");
-  return workloads.length > 0 && workloads.every(({ unavailable }) => unavailable === 0);
+  const isNew = ({ startingSince = -Infinity }: WorkloadPod) =>
+    now - startingSince < agentStartSeconds;
+  const works = (workload: Workload) => workload.unavailable <= workload.pods.filter(isNew).length;
+  return workloads.length > 0 && workloads.every(works);
 }
 
 /**

@@ -8,6 +8,7 @@
  */
 
 import type { Service } from "../../clients/talos/api.ts";
+import { matchesAny } from "../../util/strings.ts";
 import type { NodeRef } from "../model/declared.ts";
 
 const statesByRule = {
@@ -68,4 +69,20 @@ export function findMissingQuorum(
 ): NodeRef[] {
   const absent = controlPlane.filter(isAbsent);
   return 2 * absent.length >= controlPlane.length ? absent : [];
+}
+
+/** The errors with which etcd 3.7, bbolt 1.5 and Raft reject a member's files. */
+const dataErrors = [
+  /crc mismatch|max entry size limit exceeded/,
+  /wal: (file not found|file sequence numbers|snapshot (not found|mismatch))/,
+  /failed to find database snapshot file|found data inconsistency/,
+  /invalid database|checksum error|file size too small/,
+  /invalid freelist page|already freed|failed to get all reachable pages|Page expected to be/,
+  /Was the raft log corrupted/,
+];
+
+/** Classifies the error with which etcd has exited. Undefined if the error is of another kind. */
+export function causeOfEtcdError(error: string): "disk full" | "damaged" | undefined {
+  if (/no space left on device|disk quota exceeded/.test(error)) return "disk full";
+  return matchesAny(dataErrors, error) ? "damaged" : undefined;
 }

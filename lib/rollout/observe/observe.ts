@@ -9,6 +9,7 @@ import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts
 import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
 import type { EtcdData } from "../../machine-config/way-back.ts";
 import { hostOf } from "../../util/address.ts";
+import { commandLine } from "../../util/command-line.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";
 import type { Baseline } from "../model/baseline.ts";
@@ -219,12 +220,12 @@ export async function identify(
   // ones. So the authenticated call comes last, and its result takes precedence.
   const stage = probe === "untrusted" ? await attempt(talos.maintenanceStage(address)) : undefined;
   if (stage === "maintenance") return { state: "maintenance" };
-  if (typeof stage === "string") return unreachable(`it is ${stage}`);
+  if (typeof stage === "string") return inStage(stage);
 
   const systems = await attempt(talos.systemStates([address]));
   if (!(systems instanceof RetryableError)) return asConfigured(systems[0] as SystemState);
   if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
-  if (failedAs(stage, "unsupported")) return unreachable(tooOldToRead);
+  if (failedAs(stage, "unsupported")) return unreachable(tooOldToRead());
 
   const isCertificate = failedAs(systems, "certificate");
   return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
@@ -242,9 +243,9 @@ function asConfigured(system: SystemState): ObservedNode {
   return { state: "configured", ...system };
 }
 
-const tooOldToRead =
+const tooOldToRead = () =>
   "it is in maintenance mode, with a Talos version that is too old to be read. Boot it from " +
-  "the ISO whose URL phoebe render prints above the node's config";
+  `the ISO whose URL ${commandLine("render")} prints above the node's config`;
 
 const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
 
@@ -275,7 +276,7 @@ async function observeApi(
     if (answers instanceof RetryableError) causes.push(answers.message);
     else return { state: "ready", address, nodes: answers[0], baseline: answers[1], unready };
   }
-  return { state: "unknown", reason: causes.join("; ") };
+  return { state: "unknown", reason: [...new Set(causes)].join("; ") };
 }
 
 /** Whether Talos reports, on every control plane node, that its API server is down. */
@@ -311,13 +312,8 @@ async function addDetails(
         return [node.hostname, observedNode];
 
       const kubernetes = inKubernetes(context, basics, node);
-      const details = await attempt(readDetails(context, node, observedNode, kubernetes));
-      return [
-        node.hostname,
-        details instanceof RetryableError
-          ? unreachable(details.message)
-          : { ...observedNode, details },
-      ];
+      const read = await attempt(readDetails(context, node, observedNode, kubernetes));
+      return [node.hostname, read instanceof RetryableError ? unreachable(read.message) : read];
     },
     { concurrency },
   );
@@ -447,9 +443,9 @@ function needsDetails(node: NodeToObserve, observedNode: SystemState, basics: Ob
 async function readDetails(
   context: ReadContext,
   node: NodeToObserve,
-  observedNode: SystemState,
+  observedNode: ConfiguredNode,
   kubernetes: NodeInKubernetes,
-): Promise<NodeDetails> {
+): Promise<ObservedNode> {
   const { talos } = context;
   const { kubeNode } = kubernetes;
   const { address } = node;
@@ -460,7 +456,7 @@ async function readDetails(
     runsOtherImage(node, observedNode) ? readImageVariant(context, node) : {},
     probeNewEndpoint(context, node, observedNode),
   ]);
-  if (!machine || !isUp(machine.stage)) throw new RetryableError(describeStage(machine?.stage));
+  if (!machine || !isUp(machine.stage)) return inStage(machine?.stage);
 
   // A reinstalled machine still has the Node of its previous installation, so only a matching boot
   // ID proves that the machine has joined.
@@ -472,7 +468,7 @@ async function readDetails(
   const { conditions } = installation
     ? { conditions: [] }
     : await readConfirmedHealth(context, node, kubernetes, healthBeforeChangeOf(kubeNode));
-  return {
+  const details = {
     hostname,
     bootId,
     joined,
@@ -486,12 +482,18 @@ async function readDetails(
     newEndpointAnswers,
     network: await readEditedNetwork(context, address, observedNode.active, node.machineConfig),
   };
+  return { ...observedNode, details };
 }
 
-/** Says why a machine that answers is not up. A shutdown can hang, as on a busy volume. */
-function describeStage(stage: string | undefined): string {
+/** Describes a machine that answers, but is not up. A shutdown can hang, as on a busy volume. */
+function inStage(stage: string | undefined): ObservedNode {
   const isShuttingDown = stage === "rebooting" || stage === "shutting down";
-  return `it is ${stage}${isShuttingDown ? "; if it hangs in its shutdown, power-cycle it" : ""}`;
+  const hint = isShuttingDown ? "; if it hangs in its shutdown, power-cycle it" : "";
+  return {
+    state: "unreachable",
+    reason: `it is ${stage}${hint}`,
+    ...(stage !== "shutting down" && { isRestarting: true }),
+  };
 }
 
 /** Reads an unfinished installation, and the disks that a corrected config would select. */

@@ -4,33 +4,71 @@
  */
 
 import pMap from "p-map";
-import type { EtcdMember } from "../../clients/talos/api.ts";
+import type { EtcdMember, EtcdStatus } from "../../clients/talos/api.ts";
 import {
   findIneffectiveSettings,
   type IneffectiveSetting,
   osSettingKindsIn,
 } from "../../machine-config/os-settings.ts";
-import { isFailing } from "../model/conditions.ts";
+import { type Condition, isFailing } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
-import { type Declared, isControlPlane } from "../model/declared.ts";
+import type { Declared, NodeRef } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
-import { alarmIn, type EtcdAlarm, readEtcdStatus } from "./etcd.ts";
-import { etcdServiceIn } from "./etcd-rules.ts";
-import { mayHaveJoined, type Observed } from "./observe.ts";
+import { alarmIn, type EtcdAlarm, isMemberOf, readEtcdStatus } from "./etcd.ts";
+import { causeOfEtcdError, etcdServiceIn } from "./etcd-rules.ts";
+import { mayHaveJoined, type Observed, type ObservedNode } from "./observe.ts";
 import { type RunningNode, runningNodes } from "./running.ts";
 
-/** A request that fails adds no symptom. */
-export interface Symptoms {
-  /** Only read while the Kubernetes API is ready. */
+/**
+ * What a control plane node shows of its etcd member.
+ *
+ * - `silent`: the machine does not answer.
+ * - `blank`: the machine is in maintenance mode.
+ * - `empty`: the machine has a config, but no data of etcd.
+ * - `damaged`: etcd has exited with an error about its data.
+ * - `disk full`: etcd has exited, because it cannot write.
+ * - `failed`: etcd has given up, or keeps exiting, for any other reason.
+ * - `awaits time`: Talos does not start etcd until the clock is synchronized.
+ * - `leaderless`: etcd works, and waits for other members.
+ * - `no fault`: none of these. The member may work, or still be starting.
+ */
+export type MemberState =
+  | "silent"
+  | "blank"
+  | "empty"
+  | "damaged"
+  | "disk full"
+  | "failed"
+  | "awaits time"
+  | "leaderless"
+  | "no fault";
+
+/** A declared control plane node, and the state of its etcd member. */
+export interface ObservedMember extends Pick<NodeRef, "hostname" | "address"> {
+  readonly state: MemberState;
+  /** Whether the alarm CORRUPT names this member as one whose data differs from the others'. */
+  readonly hasDiverged?: boolean;
+}
+
+/** What the control plane says about etcd. A request that fails adds no symptom. */
+export interface EtcdSymptoms {
+  readonly members: readonly ObservedMember[];
+  /** etcd's own list. Only read while the Kubernetes API is ready. */
   readonly etcdMembers?: readonly EtcdMember[];
   readonly alarm?: EtcdAlarm;
   /** Whether a member of etcd, or a ready API server, has shown that etcd has quorum. */
   readonly hasLeader: boolean;
-  /** The hostnames of the nodes whose etcd runs without a leader, and is not just starting. */
-  readonly leaderless: readonly string[];
-  /** The declared volumes that are not ready, by hostname. Their errors may quote a secret. */
-  readonly volumes: ReadonlyMap<string, readonly IneffectiveSetting[]>;
 }
+
+/** The symptoms of etcd and of the nodes' volumes. */
+export interface Symptoms extends EtcdSymptoms {
+  /** The declared volumes that are not ready, by hostname. Their errors may quote a secret. */
+  readonly volumes: ReadonlyMap<string, readonly IneffectiveSetting[] | "unread">;
+}
+
+/** Selects the members that are in one of these states. */
+export const membersIn = (etcd: EtcdSymptoms | undefined, ...states: MemberState[]) =>
+  etcd?.members.filter(({ state }) => states.includes(state)) ?? [];
 
 /** How long etcd may take to find its peers. After a power cut, real Talos has needed 65 s. */
 const etcdStartSeconds = 120;
@@ -41,61 +79,117 @@ export async function readSymptoms(
   declared: Declared,
   observed: Observed,
 ): Promise<Symptoms> {
-  const joined = runningNodes(declared, observed).filter(({ observedNode }) =>
-    mayHaveJoined(observedNode),
-  );
-  const members = joined.filter(({ node }) => isControlPlane(node));
-  const { api } = observed;
+  const read = async (each: RunningNode) =>
+    [each.node.hostname, await readVolumes(context, each)] as const;
   const [etcd, volumes] = await Promise.all([
-    api.state === "ready"
-      ? readWorkingEtcd(
-          context,
-          members.find(({ node }) => !api.unready?.includes(node.hostname)),
-        )
-      : readEachMember(context, members),
-    pMap(joined, async (each) => [each.node.hostname, await readVolumes(context, each)] as const, {
-      concurrency: 8,
-    }),
+    readEtcdSymptoms(context, observed),
+    pMap(runningNodes(declared, observed), read, { concurrency: 8 }),
   ]);
   return { ...etcd, volumes: new Map(volumes) };
 }
 
-/** Asks a single member, because each member of a quorum knows all members and alarms. */
-async function readWorkingEtcd(context: ReadContext, member: RunningNode | undefined) {
-  const [etcdMembers, status] = await Promise.all([
-    member && orUnknown(context.talos.etcdMembers(member.node.address)),
-    member && readEtcdStatus(context, member.node),
+/**
+ * Reads the state of etcd. Of the nodes whose API server is ready, it asks only one, because each
+ * member of a quorum knows all members and alarms.
+ *
+ * @param observed - An observation that includes the whole control plane.
+ */
+export async function readEtcdSymptoms(
+  context: ReadContext,
+  { api, nodes }: Observed,
+): Promise<EtcdSymptoms> {
+  const { controlPlane } = context.cluster;
+  const works = ({ hostname }: NodeRef) =>
+    api.state === "ready" && !api.unready?.includes(hostname) && mayHaveJoined(nodes.get(hostname));
+  const working = controlPlane.find(works);
+  const read = async (node: NodeRef): Promise<MemberReading> => {
+    if (!works(node)) return readMember(context, node, nodes.get(node.hostname));
+    const status = node === working ? await readEtcdStatus(context, node) : undefined;
+    return { state: "no fault", status };
+  };
+  const [etcdMembers, readings] = await Promise.all([
+    working && orUnknown(context.talos.etcdMembers(working.address)),
+    Promise.all(controlPlane.map(async (node) => ({ node, ...(await read(node)) }))),
   ]);
-  return { etcdMembers, alarm: alarmIn([status]), hasLeader: true, leaderless: [] };
+  const statuses = readings.map(({ status }) => status);
+  return {
+    members: readings.map(({ node, state, status }) => {
+      const id = status?.memberId ?? etcdMembers?.find((each) => isMemberOf(node, each))?.id;
+      const hasDiverged = id !== undefined && isNamedAsCorrupt(id, statuses);
+      return { hostname: node.hostname, address: node.address, state, hasDiverged };
+    }),
+    etcdMembers,
+    alarm: alarmIn(statuses),
+    hasLeader: api.state === "ready" || statuses.some((status) => status?.leaderId),
+  };
 }
 
-async function readEachMember(context: ReadContext, members: readonly RunningNode[]) {
-  const read = async ({ node, observedNode: { details } }: RunningNode) => {
-    const now = context.clusterClock.now();
-    const [status, services = [], starts] = await Promise.all([
-      readEtcdStatus(context, node),
-      orUnknown(context.talos.services(node.address)),
-      orUnknown(context.talos.serviceStarts(node.address)),
-    ]);
-    const { state, failing, failingSeconds = 0 } = etcdServiceIn(services);
-    const hasBooted = !isFailing(details?.conditions ?? [], "MachineRunning");
-    // An etcd that has started without quorum answers no request, and its node keeps booting.
-    const seconds = hasBooted ? failingSeconds : now - Date.parse(starts?.etcd ?? "") / 1000;
-    const isStuck = state === "Running" && failing && seconds >= etcdStartSeconds;
-    const isLeaderless = !status?.leaderId && ((status && hasBooted) || isStuck);
-    return { status, leaderless: isLeaderless ? [node.hostname] : [] };
-  };
-  const answers = await Promise.all(members.map(read));
-  return {
-    alarm: alarmIn(answers.map(({ status }) => status)),
-    hasLeader: answers.some(({ status }) => status?.leaderId),
-    leaderless: answers.flatMap(({ leaderless }) => leaderless),
-  };
+/** Talos shows a member's ID in hexadecimal, whereas etcd's alarms have it in decimal. */
+const isNamedAsCorrupt = (memberId: string, statuses: readonly (EtcdStatus | undefined)[]) =>
+  statuses
+    .flatMap((status) => [...(status?.errors.matchAll(/memberID:(\d+)\s+alarm:CORRUPT/g) ?? [])])
+    .some(([, id = ""]) => BigInt(id).toString(16) === memberId.replace(/^0+/, ""));
+
+interface MemberReading {
+  readonly state: MemberState;
+  readonly status?: EtcdStatus;
+}
+
+async function readMember(
+  context: ReadContext,
+  node: NodeRef,
+  machine: ObservedNode | undefined,
+): Promise<MemberReading> {
+  if (machine?.state === "unreachable") return { state: "silent" };
+  if (machine?.state === "maintenance") return { state: "blank" };
+  if (machine?.state !== "configured") return { state: "no fault" };
+  if (!mayHaveJoined(machine)) return { state: "empty" };
+  return readJoinedMember(context, node, machine.details?.conditions ?? []);
+}
+
+async function readJoinedMember(
+  context: ReadContext,
+  node: NodeRef,
+  conditions: readonly Condition[],
+): Promise<MemberReading> {
+  const now = context.clusterClock.now();
+  const [status, services = [], starts, failure] = await Promise.all([
+    readEtcdStatus(context, node),
+    orUnknown(context.talos.services(node.address)),
+    orUnknown(context.talos.serviceStarts(node.address)),
+    readFailure(context, node, conditions),
+  ]);
+  if (failure && !status) return { state: failure };
+  const { state, failing, failingSeconds = 0, lastEvent = "" } = etcdServiceIn(services);
+  if (state === "Waiting" && lastEvent.includes("time sync")) return { state: "awaits time" };
+
+  const hasBooted = !isFailing(conditions, "MachineRunning");
+  // An etcd that has started without quorum answers no request, and its node keeps booting.
+  const seconds = hasBooted ? failingSeconds : now - Date.parse(starts?.etcd ?? "") / 1000;
+  const isStuck = state === "Running" && failing && seconds >= etcdStartSeconds;
+  const isLeaderless = !status?.leaderId && ((status && hasBooted) || isStuck);
+  return { state: isLeaderless ? "leaderless" : "no fault", status };
+}
+
+/** Reads why etcd has exited. Undefined if it has not, or if it may start at its next attempt. */
+async function readFailure(
+  { talos }: ReadContext,
+  { address, role }: NodeRef,
+  conditions: readonly Condition[],
+): Promise<MemberState | undefined> {
+  const reasons = conditions.flatMap(({ subject, reason }) =>
+    subject.part === "etcd" ? reason : [],
+  );
+  const hasGivenUp = reasons.includes("Failed") || reasons.includes("CannotStart");
+  if (!hasGivenUp && !reasons.includes("Exited")) return undefined;
+  const errors = await orUnknown(talos.componentErrors(address, role));
+  const { error = "" } = errors?.find(({ component }) => component === "etcd") ?? {};
+  return causeOfEtcdError(error) ?? (hasGivenUp ? "failed" : undefined);
 }
 
 async function readVolumes({ talos }: ReadContext, { node, observedNode }: RunningNode) {
   const { active } = observedNode;
   if (node.paused || !osSettingKindsIn(active).includes("volume")) return [];
   const status = await orUnknown(talos.osSettings(node.address, ["volume"]));
-  return status ? findIneffectiveSettings(active, status) : [];
+  return status ? findIneffectiveSettings(active, status) : ("unread" as const);
 }

@@ -9,6 +9,8 @@ import { internalAddressesOf } from "./kubernetes.ts";
 export interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
+  /** Whether the machine has said that it is on its way up, or is rebooting. */
+  readonly isRestarting?: true;
   /** Another address at which the node answers. Such a node never has to be erased. */
   readonly answersAt?: string;
   /** The node's old address, if it still answers there and a new static address is declared. */

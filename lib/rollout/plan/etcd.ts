@@ -2,11 +2,9 @@
 
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import { type Declared, isControlPlane, type NodeRef } from "../model/declared.ts";
-import { type Finding, warning } from "../model/finding.ts";
 import { type Action, type EtcdMembers, reboots } from "../model/plan.ts";
-import { findMissingQuorum } from "../observe/etcd-rules.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
-import { runbook, switchOn } from "../stop/catalog.ts";
+import { runbook } from "../stop/catalog.ts";
 
 /**
  * Returns the members that etcd has listed. Without that list, assumes that every control plane
@@ -26,27 +24,6 @@ export function findEtcdMembers(
     mayHaveJoined(observed.nodes.get(node.hostname)) || nodeObjectOf(observed, node);
   const members = nodes.filter(isControlPlane).filter(isMember);
   return { names: members.map(({ hostname }) => hostname), source: "inference" };
-}
-
-/**
- * Says which unreachable nodes keep etcd from having quorum, and that they have to come back. Empty
- * if the Kubernetes API works, or if no node shows that the cluster exists.
- *
- * @param failed - The hostnames of the nodes whose etcd cannot start.
- */
-export function findQuorumWarnings(
-  { cluster }: Declared,
-  { api, nodes }: Observed,
-  failed: readonly string[] = [],
-): Finding[] {
-  if (api.state === "ready" || ![...nodes.values()].some(mayHaveJoined)) return [];
-  const isAbsent = ({ hostname }: NodeRef) =>
-    failed.includes(hostname) || !mayHaveJoined(nodes.get(hostname));
-  const hostnames = findMissingQuorum(cluster.controlPlane, isAbsent)
-    .map(({ hostname }) => hostname)
-    .filter((hostname) => nodes.get(hostname)?.state === "unreachable");
-  const message = `etcd has no quorum without ${hostnames.join(", ")}, so pausing does not help`;
-  return hostnames.length > 0 ? [warning(message, switchOn(hostnames))] : [];
 }
 
 /** Lists the members that etcd has after the run's repairs. A reinstalled node joins again. */

@@ -27,6 +27,8 @@ export interface PlanSources {
   /** The state of the nodes and of the Kubernetes API. */
   readonly observed: Observed;
   readonly symptoms?: Symptoms;
+  /** Whether the run has waited for the nodes and the API that do not answer, and has given up. */
+  readonly hasWaited?: boolean;
   /** The nodes whose faults `phoebe status` lists itself, so that its plan does not repeat them. */
   readonly explainedNodes?: readonly string[];
   /** Further facts, which are only read if `observed` shows that there is work. */

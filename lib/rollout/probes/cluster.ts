@@ -5,14 +5,15 @@
 
 import pMap from "p-map";
 import { RetryableError } from "../../util/errors.ts";
-import { describeFault, quoteFault } from "../health/facts.ts";
-import { withoutAllowed } from "../health/faults.ts";
+import { describeFault, quoteFault, withQuotedErrors } from "../health/facts.ts";
+import { keyOf, withoutAllowed } from "../health/faults.ts";
 import type { Regression } from "../health/regressions.ts";
 import { mayClearByItself } from "../health/verification.ts";
-import type { RequiredProbes } from "../model/baseline.ts";
+import type { Baseline, RequiredProbes } from "../model/baseline.ts";
 import {
   type Condition,
   type ConditionType,
+  condition,
   isFailing,
   unansweredBy,
   unmet,
@@ -38,6 +39,7 @@ import {
   networkProbes,
   type ProbedNode,
   podSeconds,
+  probeSubject,
   runProbes,
   tryProbes,
   typesOf,
@@ -143,7 +145,7 @@ export function clusterProber(context: Context, peers: readonly NodeRef[], types
       lost.filter((each) => !faults.includes(each)),
     );
     lastFaults.set(node, faults);
-    return faults.map((fault) => ({ ...fault, message: quoteFault(fault, [probed.config]) }));
+    return withQuotedErrors(faults, [probed.config]);
   };
 
   return async (required: RequiredProbes = {}): Promise<Regression[]> => {
@@ -153,6 +155,16 @@ export function clusterProber(context: Context, peers: readonly NodeRef[], types
       firstAdvice: isFailedProbe(fault) ? "go back" : "find the cause",
     }));
   };
+}
+
+/** Lists the probes that did not pass in the last comparison, without running them again. */
+export function lastFailedProbesIn({ probes = {}, regressions }: Baseline): Condition[] {
+  const fault = { reason: "NotRepeated", message: "it did not pass when it last ran" };
+  return Object.entries(probes)
+    .flatMap(([hostname, types]) =>
+      types.map((type) => condition(probeSubject({ hostname }, type), type, fault)),
+    )
+    .filter((each) => keyOf(each) in regressions);
 }
 
 /** Whether a condition is a probe's clear failure, for which nothing outside the cluster accounts. */

@@ -293,11 +293,11 @@ export const quoteError = (error: string) => truncate(error, 300);
  * @returns Undefined if the error shows that the API server has reached the kubelet.
  */
 export function judgeLogError(failure: Error): Fault | undefined {
-  const status = failure instanceof ApiError ? failure.status : 0;
+  const { status = 0, reason = failure.message } = failure instanceof ApiError ? failure : {};
   // These are the kubelet's answers if the container has not started, or if logs are turned off.
   if ([400, 404, 405].includes(status)) return undefined;
 
-  const cause = failure.message.replace(/^\S+ answers \d+: (Get "[^"]*": )?/, "");
+  const cause = reason.replace(/^Get "[^"]*": /, "");
   const error = quoteError(cause);
   // A kubelet answers "Authorization error" while it cannot reach an API server itself. On Talos
   // 1.14, that has lasted for two minutes after the only API server restarted.

@@ -59,6 +59,8 @@ type PodTester = <T>(
 ) => Promise<T | undefined>;
 
 interface Probe {
+  /** The probe's name in its condition's subject, and so in its override. */
+  readonly part: string;
   /** Tests the node. Probes that have the same function share one call of it. */
   readonly run: (context: Context, request: ProbeRequest) => Promise<readonly Condition[]>;
   /** The probe fails if a packet is lost. */
@@ -70,15 +72,25 @@ interface Probe {
 
 /** Every probe, by the type of its condition. Results are reported in this order. */
 const probes: Partial<Record<ConditionType, Probe>> = {
-  PodStarts: { run: probePod },
-  ImagePulls: { run: probePod },
-  KubeletAnswers: { run: probePod },
-  PodReachable: { run: probePodNetwork, usesNetwork: true },
-  NamesResolve: { run: probeDns, usesNetwork: true, needsDns: true },
-  EgressWorks: { run: probeEgress, usesNetwork: true, needsDns: true, isOptional: true },
-  TimeServerAnswers: { run: probeTimeServer },
-  EndpointAnswers: { run: probeEndpoint, usesNetwork: true },
+  PodStarts: { part: "pod-start", run: probePod },
+  ImagePulls: { part: "image-pull", run: probePod },
+  KubeletAnswers: { part: "kubelet-api", run: probePod },
+  PodReachable: { part: "pod-network", run: probePodNetwork, usesNetwork: true },
+  NamesResolve: { part: "cluster-dns", run: probeDns, usesNetwork: true, needsDns: true },
+  EgressWorks: {
+    part: "egress",
+    run: probeEgress,
+    usesNetwork: true,
+    needsDns: true,
+    isOptional: true,
+  },
+  TimeServerAnswers: { part: "time-server", run: probeTimeServer },
+  EndpointAnswers: { part: "endpoint", run: probeEndpoint, usesNetwork: true },
 } satisfies Record<ProbeType, Probe>;
+
+/** The subject of a probe's condition. */
+export const probeSubject = (node: Pick<NodeRef, "hostname">, type: ConditionType) =>
+  nodeSubject(node, probes[type]?.part);
 
 /** The type of each probe's condition. */
 export const allProbes = Object.keys(probes) as readonly ConditionType[];
@@ -250,9 +262,9 @@ async function probePod(
   const faultOf = (part: "start" | "pull" | "log") =>
     answer instanceof RetryableError ? faultOfError(answer) : answer[part];
   return [
-    condition(nodeSubject(node, "pod-start"), "PodStarts", faultOf("start")),
-    condition(nodeSubject(node, "image-pull"), "ImagePulls", faultOf("pull")),
-    condition(nodeSubject(node, "kubelet-api"), "KubeletAnswers", faultOf("log")),
+    condition(probeSubject(node, "PodStarts"), "PodStarts", faultOf("start")),
+    condition(probeSubject(node, "ImagePulls"), "ImagePulls", faultOf("pull")),
+    condition(probeSubject(node, "KubeletAnswers"), "KubeletAnswers", faultOf("log")),
   ];
 }
 
@@ -287,7 +299,7 @@ async function probePodNetwork(
     const message = `it cannot reach a new pod on ${worker}`;
     return connectToTestPod(context, api, outbound, timeoutSeconds, message);
   });
-  return asConditions(nodeSubject(node, "pod-network"), "PodReachable", outcome);
+  return asConditions(probeSubject(node, "PodReachable"), "PodReachable", outcome);
 }
 
 /** Tests that a new pod on this node resolves a name through the cluster's DNS. */
@@ -295,7 +307,7 @@ function probeDns(context: Context, { node, config, timeoutSeconds, testWithPod 
   const outcome = testWithPod((api, { nodeName }) =>
     resolveInTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
-  return asConditions(nodeSubject(node, "cluster-dns"), "NamesResolve", outcome);
+  return asConditions(probeSubject(node, "NamesResolve"), "NamesResolve", outcome);
 }
 
 /** Tests that a new pod on this node reaches a host outside the cluster. */
@@ -306,7 +318,7 @@ function probeEgress(
   const outcome = testWithPod((api, { nodeName }) =>
     connectFromTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
-  return asConditions(nodeSubject(node, "egress"), "EgressWorks", outcome);
+  return asConditions(probeSubject(node, "EgressWorks"), "EgressWorks", outcome);
 }
 
 async function asConditions(
@@ -326,7 +338,7 @@ async function asConditions(
  */
 async function probeEndpoint(context: Context, { node, config }: ProbedNode) {
   if (!isControlPlane(node)) return [];
-  const conditions = await readEndpoint(context, config, nodeSubject(node, "endpoint"));
+  const conditions = await readEndpoint(context, config, probeSubject(node, "EndpointAnswers"));
   if (failing(conditions).length === 0) return conditions;
   const { holder = node } = (await findEndpointOutage(context, config)) ?? {};
   if (holder.hostname === node.hostname) return conditions;
@@ -345,5 +357,5 @@ async function probeTimeServer({ talos }: Context, { node }: ProbedNode): Promis
     error instanceof RetryableError
       ? requestFailed(`its time server could not be tested: ${error.message}`)
       : error !== undefined && { reason: "NoTime", message, error };
-  return [condition(nodeSubject(node, "time-server"), "TimeServerAnswers", fault)];
+  return [condition(probeSubject(node, "TimeServerAnswers"), "TimeServerAnswers", fault)];
 }

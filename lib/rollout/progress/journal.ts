@@ -7,9 +7,11 @@
 import { createHash, randomUUID } from "node:crypto";
 import { linkSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join, relative } from "node:path";
+import { z } from "zod";
 import { appendToFile, makeFolder, writeAtomically } from "../../util/files.ts";
 import { assertNoCommittedLink } from "../../util/git.ts";
 import { filterText, redactValues } from "../../util/redact.ts";
+import type { MemoStore } from "../model/context.ts";
 import type { ClusterRef } from "../model/declared.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
 
@@ -50,10 +52,7 @@ export function createJournal(
   const logFile = ignoreErrors(() => {
     const file = join(cacheDir, logFolder, `${clusterName}-${time}.log`);
     // The log goes below `cacheDir`, but the events that steps share always go below the root.
-    for (const folder of [join(root, logFolder), join(root, cacheDir, logFolder)]) {
-      makeFolder(folder, 0o700);
-      writeAtomically(join(folder, ".gitignore"), "*\n");
-    }
+    for (const parent of [root, join(root, cacheDir)]) makeLogFolder(join(parent, logFolder));
     appendToFile(join(root, file), "", 0o600);
     return file;
   });
@@ -159,11 +158,35 @@ export function openJournalAt(
  * @throws {UserError} If its folder is behind a committed link. The file names the log that steps
  *   append to, so they must not read a file that the run could not replace.
  */
-function sharedPath(root: string, { name, controlPlane }: ClusterRef): string {
+function sharedPath(root: string, { name, controlPlane }: ClusterRef, extension = "jsonl"): string {
   const addresses = controlPlane.map(({ address }) => address).join();
   const hash = createHash("sha256").update(addresses).digest("hex").slice(0, 8);
   assertNoCommittedLink(join(root, logFolder));
-  return join(root, logFolder, `.${name}-${hash}.jsonl`);
+  return join(root, logFolder, `.${name}-${hash}.${extension}`);
+}
+
+const memoSchema = z.object({
+  disruptedAt: z.number().optional(),
+  silent: z.array(z.string()).optional(),
+  lacksApi: z.boolean().optional(),
+});
+
+/** Keeps a cluster's memo in a file beside its shared events. Unlike those, it outlasts the run. */
+export function memoStoreOf(root: string, cluster: ClusterRef): MemoStore {
+  const path = () => sharedPath(root, cluster, "memo");
+  return {
+    read: () => ignoreErrors(() => memoSchema.parse(JSON.parse(readFileSync(path(), "utf8")))),
+    write: (memo) =>
+      ignoreErrors(() => {
+        makeLogFolder(join(root, logFolder));
+        writeAtomically(path(), JSON.stringify(memo), 0o600);
+      }),
+  };
+}
+
+function makeLogFolder(folder: string): void {
+  makeFolder(folder, 0o700);
+  writeAtomically(join(folder, ".gitignore"), "*\n");
 }
 
 function appendLog(root: string, logFile: string | undefined, text: string): void {

@@ -65,6 +65,8 @@ export type Remedy =
   | { readonly action: "wait"; readonly limit?: string }
   /** Here and below, `instruction` is a whole sentence. */
   | { readonly action: "repair"; readonly instruction: string }
+  /** Check the connection, the power and the boot medium of nodes that do not answer. */
+  | ({ readonly action: "bring-back" } & OfNodes)
   | ({ readonly action: "check-boot-order" } & OfNodes)
   | ({ readonly action: "uncordon" } & OfNodes)
   | ({ readonly action: "edit-on-node" } & OfNodes)
@@ -80,6 +82,10 @@ export type Remedy =
   | { readonly action: "up" }
   | ({ readonly action: "go-back" } & Revert)
   | ({ readonly action: "pause" } & OfNodes)
+  /** A link to the guide for a node that only the user can know to be lost. */
+  | ({ readonly action: "give-up" } & OfNodes)
+  /** Erase only the data of an etcd member, which then gets it from the other members again. */
+  | { readonly action: "rebuild-member"; readonly address: string; readonly peerAddress: string }
   | ({ readonly action: "reset-at-console" } & OfNodes)
   | { readonly action: "reinstall"; readonly address: string; readonly generation?: number }
   | { readonly action: "wipe-disk"; readonly command: string }
@@ -90,6 +96,7 @@ export type Remedy =
       readonly snapshot?: string;
       readonly survivors?: readonly string[];
     }
+  | { readonly action: "restore-over-quorum" }
   | { readonly action: "command"; readonly instruction: string }
   | {
       readonly action: "erase-data";
@@ -123,7 +130,7 @@ export const undoReleases = (releases: readonly string[], allow: readonly string
 export const command = (instruction: string): Remedy => ({ action: "command", instruction });
 
 /** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the rest `--reset`. */
-export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
+export type RemovalReason = "gone" | "waiting-to-join" | "damaged" | "undeclared";
 
 /** The actions, from the least risky to the most, grouped by kind. */
 const actionsByRisk = [
@@ -131,6 +138,7 @@ const actionsByRisk = [
   "run-again",
   "wait",
   // Repair something by hand.
+  "bring-back",
   "check-boot-order",
   "uncordon",
   "repair",
@@ -147,11 +155,14 @@ const actionsByRisk = [
   "pause",
   // Run a command that phoebe does not check, or that erases a machine.
   "edit-on-node",
+  "rebuild-member",
   "reset-at-console",
   "wipe-disk",
   "reinstall",
   "remove-node",
   "restore",
+  "restore-over-quorum",
+  "give-up",
   "command",
   // Bypass a check.
   "erase-data",
@@ -168,7 +179,7 @@ export const isBypass = ({ action }: Remedy) => action === "allow" || action ===
 export function orderRemedies(remedies: readonly Remedy[]): Remedy[] {
   const keyOf = (remedy: Remedy) => {
     if (remedy.action === "allow") return `allow in ${remedy.in}`;
-    return ["wait", "fix", "go-back"].includes(remedy.action)
+    return ["wait", "fix", "go-back", "bring-back", "give-up", "pause"].includes(remedy.action)
       ? remedy.action
       : JSON.stringify(remedy);
   };
@@ -188,5 +199,7 @@ function merge(a: Remedy, b: Remedy): Remedy {
     return { ...b, names: [...new Set([...a.names, ...b.names])] };
   if (a.action === "go-back" && b.action === "go-back")
     return { ...(b.isOnlyReleases ? a : b), releases: a.releases ?? b.releases };
+  if ("hostnames" in a && "hostnames" in b)
+    return { ...b, hostnames: [...new Set([...a.hostnames, ...b.hostnames])] };
   return Object.assign({}, a, b);
 }

@@ -75,17 +75,16 @@ export function remediesOf(stop: Stop): Remedy[] {
   return orderRemedies(remedies).filter((each) => !(stop.isRefusedByStorage && isBypass(each)));
 }
 
-/** Replaces or drops a remedy that would do harm after what the rollout has changed. */
+/** Extends a remedy, or drops one that would do harm, after what the rollout has changed. */
 function adaptToRollout(remedy: Remedy, { suspects = [], changed = [] }: Stop): Remedy[] {
-  // A node that is silent since its upgrade still has its previous system, and need not be erased.
+  // A node that is silent since its upgrade still has its previous system.
   const wasUpgraded = (hostname: string) =>
     changed.findLast((each) => each.hostname === hostname)?.kind === "upgrade";
-  if (remedy.action === "reset-at-console" && remedy.hostnames.every(wasUpgraded))
-    return [bootPreviousEntry(remedy.hostnames.join(", "))];
+  if (remedy.action === "bring-back" && remedy.hostnames.some(wasUpgraded))
+    return [remedy, bootPreviousEntry(remedy.hostnames.filter(wasUpgraded).join(", "))];
 
   const hidesNode =
-    remedy.action === "pause" ||
-    (remedy.action === "remove-node" && remedy.because === "beyond-repair");
+    remedy.action === "pause" || (remedy.action === "remove-node" && remedy.because === "damaged");
   if (!hidesNode) return [remedy];
   const hostnames = remedy.hostnames.filter((hostname) => !suspects.includes(hostname));
   return hostnames.length > 0 ? [{ ...remedy, hostnames }] : [];

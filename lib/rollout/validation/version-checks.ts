@@ -5,6 +5,7 @@ import {
   configBeforeMinorUpgrade,
   flagsMissingIn,
 } from "../../machine-config/component-settings.ts";
+import { reinstallAdvice } from "../../machine-config/immutable.ts";
 import { isForPlatform } from "../../machine-config/installer.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
@@ -64,7 +65,7 @@ export function findUpgradeRefusals(
       refusal(
         "upgrade-platform",
         `it runs on the platform ${platform}, and the upgrade would install another platform's image`,
-        edit(`Set platform to ${platform}, or reinstall the machine.`),
+        edit(`Set platform to ${platform}. ${reinstallAdvice}.`),
       ),
     );
   }
@@ -74,7 +75,7 @@ export function findUpgradeRefusals(
         "upgrade-secure-boot",
         `it was installed ${secureBoot ? "with" : "without"} SecureBoot, and an upgrade cannot ` +
           "change that",
-        edit(`Set secureBoot to ${secureBoot}, or reinstall the machine.`),
+        edit(`Set secureBoot to ${secureBoot}. ${reinstallAdvice}.`),
       ),
     );
   }
@@ -122,8 +123,7 @@ export function findKubernetesRefusals(
     const message = `${hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that gap`;
     return [
       refusal("kubernetes-upgrade-path", message, {
-        action: "remove-node",
-        because: "beyond-repair",
+        action: "give-up",
         hostnames: [hostname],
       }),
     ];

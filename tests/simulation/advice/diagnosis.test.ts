@@ -179,7 +179,7 @@ describe("a lost quorum", () => {
   test("with one disk blank and one machine off asks for that machine", async () => {
     const sim = await withBlankDisks("c1");
     sim.inject("powerOff", "c2");
-    const { screens } = await expectEverywhere(sim, "no quorum without c2", "Bring c2 back");
+    const { screens } = await expectEverywhere(sim, "there is no answer from c2", "Bring c2 back");
     expect(screens).not.toContain("restore");
   });
 });

@@ -117,7 +117,7 @@ test.each(["before", "after"])(
 );
 
 describe("an etcd member with corrupt data", () => {
-  const removal = { action: "remove-node", because: "beyond-repair", hostnames: ["c2"] };
+  const removal = { action: "remove-node", because: "damaged", hostnames: ["c2"] };
 
   async function withCorruptMember() {
     const { sim } = await ordinaryCluster();
@@ -131,7 +131,8 @@ describe("an etcd member with corrupt data", () => {
     for (const plan of [await sim.preview(), (await converge(sim)).plan]) {
       expect(plan?.work.actions).toEqual([]);
       expect(plan?.shown.warnings).toMatchObject([
-        { hostnames: ["c2"], remedies: [{ action: "repair" }, removal] },
+        { remedies: [{ action: "repair" }, removal] },
+        { hostnames: ["c2"] },
       ]);
     }
 

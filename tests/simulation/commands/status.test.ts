@@ -2,13 +2,23 @@
  * Tests `phoebe status`. Its verdict is "as declared" if the cluster is healthy and matches the
  * stack, or else "different" or "unknown". `smallCluster` has the nodes c1 and w1, in that order.
  */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../../lib/operations/status.ts";
+import { recordInvocation } from "../../../lib/util/command-line.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import { referencedSecret, secretMarker } from "../model/machine-config.ts";
+import { noAnswer } from "../model/process.ts";
 import { timestamp } from "../model/storage.ts";
 import { Simulation } from "../simulation.ts";
-import { converge, rewriteApi, rewriteTalos, smallCluster, throwing } from "../support/helpers.ts";
+import {
+  converge,
+  rewriteApi,
+  rewriteNode,
+  rewriteTalos,
+  smallCluster,
+  statusText,
+  throwing,
+} from "../support/helpers.ts";
 import { planRun } from "../support/plan-run.ts";
 
 async function statusOf(sim: Simulation): Promise<ClusterStatus> {
@@ -117,7 +127,7 @@ test.each<[string, (sim: Simulation) => unknown]>([
   ["refuses the tokens of pods", () => rewriteApi(/tokenreviews/, () => ({ status: {} }))],
   [
     "certificate does not include 172.18.0.1",
-    () => rewriteApi(/services/, () => ({ spec: { clusterIP: "172.18.0.1" } })),
+    () => rewriteApi(/services\/kubernetes/, () => ({ spec: { clusterIP: "172.18.0.1" } })),
   ],
 ])("status reports: %s", async (problem, injectFault) => {
   const sim = await smallCluster();
@@ -264,4 +274,59 @@ test.each([
   await converge(sim);
   rewriteApi(new RegExp(`leases/${lease}`), () => ({ spec: {} }));
   expect((await statusOf(sim)).verdict).toBe(verdict);
+});
+
+test.each(["MemoryPressure", "PIDPressure", "NetworkUnavailable"])(
+  "a Ready node with %s is not healthy",
+  async (type) => {
+    const sim = await smallCluster();
+    rewriteNode("w1", (node) => {
+      const conditions = [...node.status.conditions, { type, status: "True" }];
+      return { ...node, status: { ...node.status, conditions } };
+    });
+    expect(await statusText(sim)).toMatch(new RegExp(`needs attention.*w1: .*${type}`, "s"));
+  },
+);
+
+test.each(["ceph", "longhorn"] as const)("broken %s is not healthy", async (storage) => {
+  const sim = await Simulation.running({ storage });
+  sim.inject("storageError");
+  sim.wait(300);
+  const { verdict, problems } = await sim.status();
+  expect([verdict, problems.join().toLowerCase()]).toEqual([
+    "different",
+    expect.stringContaining(storage),
+  ]);
+});
+
+test("a broken app is a line, and does not fail the status", async () => {
+  const sim = await smallCluster();
+  sim.cluster.workloads.add("Deployment", "shop", { failsOn: () => true });
+  sim.wait(300);
+  expect((await sim.status()).verdict).toBe("as declared");
+  expect(await statusText(sim)).toMatch(/is not healthy.*Deployment apps\/shop/s);
+});
+
+test.each(["GET /apis/apps/v1/deployments", "GET /apis/ceph", "osSettings"])(
+  "the verdict is unknown if %s gets no answer",
+  async (request) => {
+    const sim = await Simulation.running({ storage: "ceph", patches: ["volume"] });
+    sim.onEveryCall((call) => call.startsWith(request) && throwing(noAnswer)());
+    expect((await sim.status()).verdict).toBe("unknown");
+  },
+);
+
+test("the way back from a halt has its override and the user's stack", async () => {
+  recordInvocation({ subcommand: "status", stack: "staging" });
+  onTestFinished(() => recordInvocation({}));
+  const sim = await smallCluster();
+  sim.cluster.workloads.add("DaemonSet", "driver").failsOn = ({ image }) =>
+    image.talosVersion === "v1.14.2";
+  sim.wait(600);
+  sim.stack.talosVersion = "v1.14.2";
+  const screens = [(await sim.up()).error, await statusText(sim)];
+  for (const screen of screens) {
+    expect(screen).toMatch(/^ +PHOEBE_ALLOW=downgrade\/v1.14.2 pulumi up --stack staging$/m);
+    expect(screen).not.toMatch(/(pulumi up|phoebe backup)(?! --stack staging)/);
+  }
 });

@@ -136,7 +136,7 @@ describe("etcd", () => {
     sim.inject("etcdDown", "c2");
     expectStopped(await sim.up(), [
       "etcd-member-unhealthy",
-      { waitedFor: "quorum without c1", fact: /^c2/ },
+      { waitedFor: "quorum without c1", fact: /^c2/m },
     ]);
   });
 

@@ -108,7 +108,7 @@ describe("images", () => {
   test("a node that reboots meanwhile is waited for", async () => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
-    sim.before("pullImage w1", () => sim.injectFor(60, "powerOff", "w1"));
+    sim.before("pullImage w1", () => sim.injectFor(45, "powerOff", "w1"));
     await converge(sim);
   });
 

@@ -51,6 +51,7 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "run-again":
     case "wait":
       return () => sim.wait(300);
+    case "bring-back":
     case "repair":
       return () => sim.heal();
     // The scenarios prepare wiped machines before they follow any advice.
@@ -59,6 +60,8 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "command":
     case "wipe-disk":
     case "reinstall":
+    case "rebuild-member":
+    case "restore-over-quorum":
       return false;
     case "uncordon":
       return () => {
@@ -111,6 +114,18 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
             Object.assign(node, { paused: false, generation: node.generation + 1 });
         },
       );
+    // These are the rows of the guide, for a user who has looked at the machines.
+    case "give-up":
+      return (
+        wayToTake(sim, { action: "reset-at-console", hostnames }, run) ||
+        wayToTake(sim, { action: "restore" }, run) ||
+        wayToRemove(sim, { action: "remove-node", because: "gone", hostnames }) ||
+        wayToRemove(sim, {
+          action: "remove-node",
+          because: "damaged",
+          hostnames: hostnames.filter((hostname) => cannotBeRepaired(sim, hostname, run)),
+        })
+      );
     case "remove-node":
       return wayToRemove(sim, remedy);
     case "restore":
@@ -145,9 +160,17 @@ const isBeyondRepair = (
   hostnames: readonly string[],
   remedies: readonly Remedy[],
 ) =>
-  remedies.some(({ action }) => action === "remove-node") &&
+  remedies.some(({ action }) => action === "give-up") &&
   sim.stack.nodes.every(({ hostname, paused }) => paused || sim.machine(hostname).isHealthy) &&
   hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
+
+/** The guide says to undo an edit that has broken a node, and that a removal needs a quorum. */
+function cannotBeRepaired(sim: Simulation, hostname: string, { stops, outcome }: RunResult) {
+  const { isHealthy, isReachable } = sim.machine(hostname);
+  const isSuspect = stops.some(({ suspects }) => suspects?.includes(hostname));
+  const isStuck = !isHealthy || outcome === "refused";
+  return sim.cluster.hasQuorum && isReachable && isStuck && !isSuspect;
+}
 
 const allowsDowngrade = (remedy: Remedy) =>
   remedy.action === "allow" && remedy.names.some((name) => name.startsWith("downgrade/"));
@@ -225,7 +248,7 @@ function wayToRemove(
   const applies = {
     gone: ({ active }: Machine) => !active,
     "waiting-to-join": ({ active, etcdData }: Machine) => active && !etcdData,
-    "beyond-repair": () => true,
+    damaged: () => true,
     undeclared: () => true,
   }[because];
   const hostname = hostnames.find((each) => applies(sim.machine(each)));
@@ -274,7 +297,7 @@ export interface Ending {
   readonly remedies: readonly string[];
 }
 
-const withoutEdit: readonly Action[] = ["run-again", "wait", "repair"];
+const withoutEdit: readonly Action[] = ["run-again", "wait", "bring-back", "repair"];
 
 /** After this many remedies, the user has seen that they work, and need not get to the end. */
 const maxRemedies = 6;
@@ -325,8 +348,9 @@ const findDoubtful = ({ remedies }: RunResult): Action[] =>
     : [];
 
 function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
-  const refusal = run.plan?.prevented.refusals.find(({ remedies }) =>
-    remedies.every((remedy) => "instruction" in remedy),
+  const refusal = run.plan?.prevented.refusals.find(
+    ({ check, remedies }) =>
+      check !== "outage" && remedies.every((remedy) => "instruction" in remedy),
   );
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
   // The summary says to resolve the blocked nodes first.

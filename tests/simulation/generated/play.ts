@@ -100,6 +100,13 @@ async function playRound(sim: Simulation, round: Round, tally: Tally) {
     });
   }
 
+  // The oracle checks the advice of a status, at any of the command's first thousand calls.
+  let calls = Math.floor(10 ** sim.cluster.scheduler.randomBetween(0, 3));
+  sim.before(
+    () => --calls === 0,
+    () => sim.startStatus(),
+  );
+
   const result = await (wipeCommand?.() ?? runCommand(sim, round, injected));
   if (wipe) tallyWipe(wipe, result, tally);
   tallyCanariesAndPauses(sim, result.changes, tally);

@@ -14,6 +14,7 @@ import {
   converge,
   disruptionsOf,
   expectStopped,
+  rewriteMachineStatus,
   rewriteNode,
   smallCluster,
 } from "../support/helpers.ts";
@@ -244,6 +245,7 @@ test("a step without planned work gets defaults for settings that were not store
   rewriteNode("w1", (node) =>
     reads++ === 0 ? node : { ...node, status: { ...node.status, conditions } },
   );
+  rewriteMachineStatus(sim.machine("w1"), { stage: "booting" });
   const run = await sim.up();
   expect(run.steps).toEqual(["ready"]);
   expect(run.stops[0]?.waited?.seconds).toBeGreaterThanOrEqual(600);

@@ -136,7 +136,10 @@ describe("a halt first advises to wait or repair", () => {
     sim.stack.patch("sysctl");
     sim.after("applyConfig c1", () => sim.inject("powerOff", "w3"));
     const run = await sim.up();
-    expectFailed(run, ["halted", { fact: "Ceph", instruction: "Bring w3 back online" }]);
+    expectFailed(run, [
+      "halted",
+      { fact: "Ceph", advice: { action: "bring-back", hostnames: ["w3"] } },
+    ]);
     expect(suspectsOtherCause(run)).toBe(true);
   });
 

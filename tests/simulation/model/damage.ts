@@ -306,7 +306,7 @@ export class Damage {
       (damaged.length > 0 ? damaged : changed).includes(machine) ||
       (step.type === "config" && releases.length > 0);
     const brokenAt = Math.max(
-      ...regressions.filter((part) => !isRolling(part)).map(({ brokenSince }) => brokenSince),
+      ...regressions.filter((part) => !isRolling(part)).map(({ damagedAt }) => damagedAt),
     );
     const things = differencesOf(machine, step)
       .map(({ to }) => withoutHostname(to))

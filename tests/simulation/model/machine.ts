@@ -35,6 +35,14 @@ export const machineFaults = [
 /** The name of a machine's fault. */
 export type MachineFault = (typeof machineFaults)[number];
 
+/** The causes that the fault `etcdDown` can have, and what etcd or Talos says about each. */
+export const etcdErrors = {
+  damaged: "wal: crc mismatch",
+  diskFull: "failed to save Raft hard state and entries: no space left on device",
+  clock: "Waiting for time sync",
+  other: "listen tcp 0.0.0.0:2380: bind: address already in use",
+};
+
 /** Identifies a Talos image. */
 export interface Image {
   readonly talosVersion: string;
@@ -69,6 +77,10 @@ export class Machine {
     { id: "eth0", type: "ether", hardwareAddr: "02:00:00:00:00:01", linkState: true },
   ];
   readonly faults = new Set<MachineFault>();
+  /** Why etcd is down during the fault `etcdDown`. */
+  etcdDownCause: keyof typeof etcdErrors = "damaged";
+  /** Since when it has had its config and intact data of etcd. `Infinity` while it has not. */
+  dataIntactSince = Infinity;
   /** The time of the last injected fault or manual change. */
   faultedAt = 0;
   /** When it last became fully healthy. `Infinity` while it is unhealthy. */
@@ -361,6 +373,9 @@ export class Machine {
     const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
     const { now } = this.#cluster.scheduler;
     this.fullyHealthySince = isFullyHealthy ? Math.min(this.fullyHealthySince, now) : Infinity;
+    const isDamaged = this.faults.has("etcdDown") && this.etcdDownCause === "damaged";
+    const hasData = this.persisted && (!this.isControlPlane || (this.etcdData && !isDamaged));
+    this.dataIntactSince = hasData ? Math.min(this.dataIntactSince, now) : Infinity;
     if (this.reportedReady.value === (this.readySince === Infinity)) this.readyChangedAt = now;
     this.readySince = this.reportedReady.value ? Math.min(this.readySince, now) : Infinity;
   }

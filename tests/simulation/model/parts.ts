@@ -22,6 +22,8 @@ export class Part {
   readonly app: App | undefined;
   healthySince = Infinity;
   brokenSince = Infinity;
+  /** When it broke, unless it has been healthy since. Unlike `brokenSince`, this outlasts a reboot. */
+  damagedAt = Infinity;
   readonly #read: () => State;
 
   constructor(
@@ -40,6 +42,7 @@ export class Part {
     const state = this.#read();
     this.healthySince = state === "healthy" ? Math.min(this.healthySince, now) : Infinity;
     this.brokenSince = state === "broken" ? Math.min(this.brokenSince, now) : Infinity;
+    this.damagedAt = state === "healthy" ? Infinity : Math.min(this.damagedAt, this.brokenSince);
   }
 }
 

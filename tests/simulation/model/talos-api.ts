@@ -262,9 +262,10 @@ class FakeTalosQueries implements TalosQueries {
       const member = cluster.memberOf(machine);
       if (!member || !machine.etcd.value) throw etcdDown;
       const leader = cluster.members.find((other) => other.machine.etcd.value);
+      const alarmed = cluster.alarmedMachine && cluster.memberOf(cluster.alarmedMachine);
       const errors = [
         !cluster.hasQuorum && "etcdserver: no leader",
-        cluster.alarm && `memberID:1 alarm:${cluster.alarm}`,
+        cluster.alarm && `memberID:${BigInt(`0x${alarmed?.id ?? 0}`)} alarm:${cluster.alarm}`,
       ];
       return {
         memberId: member.id,

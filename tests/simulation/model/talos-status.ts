@@ -15,6 +15,7 @@ import type {
 } from "../../../lib/clients/talos/diagnostics.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
+import { etcdErrors } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import { timestamp } from "./storage.ts";
 
@@ -77,6 +78,7 @@ export function servicesOf(machine: Machine, cluster: Cluster): Service[] {
       state: etcdStateOf(machine),
       healthy: machine.isEtcdHealthy,
       failing: etcd.value && !machine.isEtcdHealthy,
+      ...(awaitsTime(machine) && { state: "Waiting", lastEvent: etcdErrors.clock }),
     },
   ];
   const lastEvent = `Waiting for ${machine.idleExtensionAwaits}`;
@@ -118,6 +120,9 @@ function extensionStartOf({ crashingExtension, bootedAt }: Machine, now: number)
   const startedAt = bootedAt + Math.floor((now - bootedAt) / periodSeconds) * periodSeconds;
   return now - startedAt < runSeconds ? startedAt : undefined;
 }
+
+const awaitsTime = ({ faults, etcdDownCause }: Machine) =>
+  faults.has("etcdDown") && etcdDownCause === "clock";
 
 function etcdStateOf({ etcd, etcdData, faults, bootConfig }: Machine): string {
   if (etcd.value) return "Running";
@@ -176,7 +181,8 @@ export function errorsOf(machine: Machine): ComponentError[] {
   const injected = [
     !machine.hasChosenNodeIp && { component: "node IP", error: "no suitable node IP found" },
     faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
-    isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
+    isControlPlane &&
+      faults.has("etcdDown") && { component: "etcd", error: etcdErrors[machine.etcdDownCause] },
   ].filter((found) => found !== false);
   return [...failuresOf(machine), ...diagnosticsOf(machine), ...(runsServices ? injected : [])];
 }

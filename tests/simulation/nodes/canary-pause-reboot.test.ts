@@ -5,6 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { Simulation } from "../simulation.ts";
 import {
+  afterPlanning,
   converge,
   disruptionsOf,
   expectStopped,
@@ -49,7 +50,7 @@ describe("a canary", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
-    sim.injectFor(60, "unreachable", "w1");
+    afterPlanning(sim, sim.inject("unreachable", "w1"));
     expectStopped(await sim.up(), ["blocked", { check: "newer-version" }]);
   });
 

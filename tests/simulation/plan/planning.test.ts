@@ -394,7 +394,7 @@ describe("a paused node", () => {
     expect(await previewText(sim)).toMatch(/etcd keeps 4 of 5.*member of c5 is down, even if/s);
     expectStopped(await sim.up(), [
       "etcd-member-unhealthy",
-      { nodes: ["c5"], advice: { action: "remove-node", because: "gone", hostnames: ["c5"] } },
+      { nodes: ["c5"], advice: { action: "give-up", hostnames: ["c5"] } },
     ]);
 
     sim.wait(120);
@@ -410,7 +410,7 @@ describe("a paused node", () => {
       "blocked",
       {
         fact: "[paused-control-plane] c3",
-        advice: { action: "remove-node", because: "beyond-repair", hostnames: ["c3"] },
+        advice: { action: "give-up", hostnames: ["c3"] },
       },
     ]);
     expect((await sim.removeNode("c3", "reset")).error).toBe("");
@@ -424,7 +424,7 @@ describe("a paused node", () => {
     sim.inject("unreachable", "c4");
     const run = await sim.up();
     expectFailed(run, [
-      "member-absent",
+      "no-answer",
       { nodes: ["c4"], waitedFor: "the control plane", fact: /^c4/ },
     ]);
     expect(run.error).not.toContain("paused");
@@ -463,7 +463,9 @@ describe("a preview without access to the cluster", () => {
   }
 
   test("compares with Pulumi's state, and says so", async () => {
-    expect(await previewText(await offlineCluster())).toMatch(/last recorded run.*\nNo changes.$/);
+    expect(await previewText(await offlineCluster())).toMatch(
+      /last recorded run.*\nNo changes.* not checked.$/,
+    );
   });
 
   test("does not call a cluster new if Pulumi's state is empty", async () => {

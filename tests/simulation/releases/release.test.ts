@@ -272,8 +272,8 @@ describe("a new agent that cuts its host off", () => {
 
   test("does not lead to the advice to pause that node", async () => {
     const { run } = await afterUpdate();
-    expect(actionsOf(run)).toEqual(["repair", "go-back", "fix", "allow"]);
-    expect(run.summary).toContain("1. Bring c1 back online.");
+    expect(actionsOf(run)).toEqual(["bring-back", "go-back", "fix", "allow"]);
+    expect(run.summary).toContain("1. Bring c1 back online");
   });
 
   test("reaches no other node, even if that node is paused, and can be undone", async () => {

@@ -1,6 +1,8 @@
 /** Assertions and fixtures for the hand-written simulation tests. */
 
 import { expect, onTestFinished } from "vitest";
+import { formatStatus } from "../../../cli/status/format.ts";
+import type { StackStatus } from "../../../cli/status/read.ts";
 import type { RequestOptions } from "../../../lib/clients/kubernetes/client.ts";
 import type {
   EtcdStatus,
@@ -326,3 +328,19 @@ export async function killUpAfter(sim: Simulation, call: string): Promise<void> 
 /** Lists the nodes that a run has rebooted into another Talos image, in order. */
 export const upgradedBy = (run: RunResult) =>
   disruptionsOf(run).flatMap((call) => /^upgrade (.*)/.exec(call)?.[1] ?? []);
+
+/** Runs `action` between the plan of the next `pulumi up` and its first step. */
+export function afterPlanning({ user }: Simulation, action: () => void): void {
+  const tracked = expectCalled("the action after planning", action);
+  user.follow = () => {
+    user.follow = undefined;
+    tracked();
+    return () => {};
+  };
+}
+
+/** What `phoebe status` prints, for a stack without releases. */
+export async function statusText(sim: Simulation): Promise<string> {
+  const status = { ...(await sim.status()), releases: [], flux: [] };
+  return formatStatus(status as unknown as StackStatus).join("\n");
+}

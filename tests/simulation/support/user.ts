@@ -11,6 +11,7 @@ import {
 } from "../../../lib/operations/restore/record.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
 import type { VerifiedSnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
+import { type ClusterStatus, readStatus } from "../../../lib/operations/status.ts";
 import type { AskConsent } from "../../../lib/operations/wipe.ts";
 import { beginRelease } from "../../../lib/rollout/actions/release.ts";
 import { applyStep } from "../../../lib/rollout/apply.ts";
@@ -42,6 +43,7 @@ import type { Cluster } from "../model/cluster.ts";
 import { contextFor } from "../model/context.ts";
 import type { Oracle } from "../model/oracle.ts";
 import { Process, type Run } from "../model/process.ts";
+import { planRun } from "./plan-run.ts";
 import type { Stack } from "./stack.ts";
 
 /** The outcome of one command. `seconds` is its duration in virtual time. */
@@ -87,6 +89,13 @@ function listRemedies(plan: Plan | undefined, stops: readonly Stop[]): Remedy[] 
     ...orderRemedies(findings.flatMap(({ remedies = [] }) => remedies)),
     ...stops.filter(({ code }) => code !== "blocked" || !blocked.length).flatMap(remediesOf),
   ];
+}
+
+/** All advice of a plan, including that of its warnings. */
+function adviceIn(plan: Plan | undefined): Remedy[] {
+  if (!plan) return [];
+  const { refusals, blocked } = plan.prevented;
+  return [...refusals, ...blocked, ...plan.shown.warnings].flatMap(({ remedies }) => remedies);
 }
 
 /**
@@ -142,6 +151,18 @@ export class SimulatedUser {
         const plan = planFrom({ ...sources, editedReleases: this.#editedReleases, record: steps });
         this.#recordPlan(run, plan);
         this.lastPreview = { plan, limits: limitsOf(plan, generationsIn(steps)) };
+      }),
+    );
+  }
+
+  /** Reads the status, and passes it to `show`. */
+  status(declared: Declared, show?: (status: ClusterStatus) => void): Promise<RunResult> {
+    return this.#run("status", declared, {}, (run) =>
+      this.#spawn(run, "status", async (context) => {
+        const planned = await planRun(context, declared, "preview");
+        const status = await readStatus(context, declared, planned);
+        this.#oracle.onAdvice(run, [...status.remedies, ...adviceIn(status.plan)]);
+        show?.(status);
       }),
     );
   }
@@ -313,6 +334,7 @@ export class SimulatedUser {
     const { outcome, stops, plan, log, changes, steps } = run;
     if (outcome === "succeeded" && command === this.unfinishedWipe) this.unfinishedWipe = undefined;
     this.stops.push(...stops);
+    this.#oracle.onAdvice(run, [...stops.flatMap(remediesOf), ...adviceIn(plan)]);
     const error = redact(run.error);
     this.#oracle.onOutput(error);
     this.#cluster.trace(`* ${this.#name}'s ${command}: ${outcome} ${error}`);

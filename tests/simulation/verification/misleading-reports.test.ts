@@ -6,6 +6,7 @@ import { referencedSecret } from "../model/machine-config.ts";
 import { failuresOf } from "../model/talos-status.ts";
 import { Simulation } from "../simulation.ts";
 import {
+  afterPlanning,
   converge,
   expectFailed,
   expectStopped,
@@ -111,7 +112,7 @@ test("a manual rollback is not undone if the API was unreachable during planning
   const sim = await smallCluster();
   sim.upgradeByHand("w1", "v1.14.0");
   sim.wait(120);
-  sim.injectFor(60, "apiUnreachable");
+  afterPlanning(sim, sim.inject("apiUnreachable"));
   expectStopped(await sim.up(), ["blocked", { check: "image-drift" }]);
 });
 

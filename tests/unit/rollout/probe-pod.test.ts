@@ -58,7 +58,7 @@ test.each([
   [500, "Internal error occurred: Authorization error (user=apiserver, verb=get)", "Unknown"],
   [429, "too many requests", "Unknown"],
 ])("a request for the log that gets %i %s is %s", (status, message, expected) => {
-  const fault = judgeLogError(new ApiError(status, `https://c1/log answers ${status}: ${message}`));
+  const fault = judgeLogError(new ApiError(status, message, [], "https://c1/log"));
   expect(fault ? (fault.status ?? "False") : "True").toBe(expected);
 });
 

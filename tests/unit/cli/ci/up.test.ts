@@ -241,7 +241,11 @@ describe("ci merged", () => {
   const base = { ref: "main", repo: { id: 1, default_branch: "main" } };
   const pull = { number: 7, merged_at: "2026-01-01T00:00:00Z", head: { sha: "abc" }, base };
   const runs = "actions/workflows/phoebe.yaml/runs";
-  const [own, fork] = [10, 11].map((id, index) => ({ id, head_repository: { id: index + 1 } }));
+  const [own, fork] = [10, 11].map((id, index) => ({
+    id,
+    status: "completed",
+    head_repository: { id: index + 1 },
+  }));
   const previewed = {
     "commits/HEAD/pulls": [pull],
     [runs]: { workflow_runs: [own] },
@@ -273,7 +277,11 @@ describe("ci merged", () => {
       },
       withPlan,
     ],
-    ["takes no plan from a fork's run", { [runs]: { workflow_runs: [fork] } }, withoutPlan],
+    [
+      "takes no plan from a fork's run",
+      { [runs]: { workflow_runs: [{ ...fork, status: "queued" }] } },
+      withoutPlan,
+    ],
     [
       "finds the plan behind a page of a fork's runs",
       {
@@ -321,6 +329,13 @@ describe("ci merged", () => {
 
   test.each([
     ["has expired", { "actions/runs/10/artifacts": { artifacts: [{ id: 20, expired: true }] } }],
+    [
+      "has not finished",
+      {
+        [runs]: { workflow_runs: [{ ...own, status: "waiting" }] },
+        "actions/runs/10/artifacts": { artifacts: [] },
+      },
+    ],
     ["actions: read", { [runs]: undefined }],
   ])("fails instead of dropping a plan that it cannot get: %s", async (message, changes) => {
     const stderr = expect.stringContaining(message);

@@ -10,7 +10,7 @@ import { formatStop } from "../../../../lib/rollout/stop/stop-text.ts";
 /** The kinds of remedies, from the least risky to the most. It is written independently of the code. */
 const kinds: readonly (readonly Remedy["action"][])[] = [
   ["run-again", "wait"],
-  ["repair", "check-boot-order", "uncordon"],
+  ["bring-back", "repair", "check-boot-order", "uncordon"],
   ["go-back"],
   ["fix", "edit", "pin-version", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
   ["pause"],
@@ -21,6 +21,7 @@ const kinds: readonly (readonly Remedy["action"][])[] = [
     "reinstall",
     "remove-node",
     "restore",
+    "give-up",
     "command",
   ],
   ["erase-data", "allow"],
@@ -124,7 +125,7 @@ test("an error keeps only the name and address of a declared node, which has sec
 test("no remedy pauses or removes a node that the rollout may have broken", () => {
   const remedies: Remedy[] = [
     { action: "pause", hostnames: ["c1", "w1"] },
-    { action: "remove-node", because: "beyond-repair", hostnames: ["c1"] },
+    { action: "remove-node", because: "damaged", hostnames: ["c1"] },
   ];
   expect(remediesOf({ code: "halted", remedies, suspects: ["c1"] })).toEqual([
     { action: "pause", hostnames: ["w1"] },

@@ -1,0 +1,145 @@
+/**
+ * Waits for the nodes and the Kubernetes API before a run makes its plan. No work can be planned for
+ * an unreachable node, and unplanned work is refused later in the run. plan/patience.ts has the rule
+ * for how long to wait.
+ */
+
+import { abbreviate } from "../util/strings.ts";
+import { describeFinding } from "./format/plan.ts";
+import { mayHaveBroken } from "./health/halt.ts";
+import type { ReadContext } from "./model/context.ts";
+import { hostnamesOf, isControlPlane, type NodeSpec, nameOf } from "./model/declared.ts";
+import { prevents } from "./model/finding.ts";
+import { exceeds } from "./model/plan.ts";
+import { pauseAfter, sleep } from "./model/wait.ts";
+import { baselineIn, mayHaveJoined, nodeObjectOf } from "./observe/observe.ts";
+import type { UnreachableNode } from "./observe/unreachable.ts";
+import { planChanges } from "./plan/changes.ts";
+import { diagnose, mayEndOutage } from "./plan/diagnosis.ts";
+import {
+  briefWaitSeconds,
+  type Expectation,
+  expectationOf,
+  hasJustDisrupted,
+} from "./plan/patience.ts";
+import type { PlanSources } from "./plan/sources.ts";
+import { formatDuration } from "./progress/format.ts";
+
+const logIntervalSeconds = 10;
+
+/** Reads the cluster until all of it answers, or until there is no reason to wait any longer. */
+export async function awaitCluster(
+  context: ReadContext,
+  read: () => Promise<PlanSources>,
+): Promise<PlanSources> {
+  const { clock, cluster, memo } = context;
+  const start = clock.now();
+  const briefSeconds = Math.min(briefWaitSeconds, cluster.nodeTimeoutSeconds / 10);
+  let [progressAt, loggedAt, silentCount] = [0, -Infinity, 0];
+
+  for (;;) {
+    const sources = await read();
+    const { silent, facts, reason, leavesApiToSteps } = judgeAnswers(context, sources);
+    const elapsed = clock.now() - start;
+    // Machines that are switched on together do not boot equally fast, and the API starts last.
+    if (reason || silent.length < silentCount) progressAt = elapsed;
+    silentCount = silent.length;
+    const limit = Math.min(
+      cluster.nodeTimeoutSeconds,
+      reason ? Infinity : progressAt + briefSeconds,
+    );
+
+    if (facts.length === 0 || elapsed >= limit) {
+      const hasWaited = facts.length > 0;
+      memo.write({
+        disruptedAt: memo.read()?.disruptedAt,
+        silent: hostnamesOf(silent),
+        lacksApi: hasWaited && sources.observed.api.state !== "ready" && !leavesApiToSteps,
+      });
+      return { ...sources, hasWaited };
+    }
+    if (elapsed - loggedAt >= Math.max(logIntervalSeconds, elapsed / 20)) {
+      const timer = `${formatDuration(elapsed)} of ${formatDuration(limit)}`;
+      const because = reason ? `, because ${reason}` : "";
+      context.log(`waiting for the cluster (${timer}${because}): ${abbreviate(facts, "; ")}`);
+      loggedAt = elapsed;
+    }
+    await sleep(context, pauseAfter(elapsed, 0.5, 15));
+  }
+}
+
+interface Judgement {
+  /** The unpaused nodes that do not answer. */
+  readonly silent: readonly NodeSpec[];
+  /** What is missing, with advice. Empty if there is nothing to wait for. */
+  readonly facts: readonly string[];
+  /** Why an answer can be expected, such as "c1 is booting". */
+  readonly reason?: string;
+  /** Whether the API can be expected, but the run has work that should not wait for it. */
+  readonly leavesApiToSteps?: boolean;
+}
+
+function judgeAnswers(context: ReadContext, sources: PlanSources): Judgement {
+  const { declared, observed, symptoms } = sources;
+  const { api, nodes, kubeProxy } = observed;
+  const silent = declared.nodes.filter(({ hostname, paused }) => {
+    const machine = nodes.get(hostname);
+    // A node that DHCP has moved does not come back by itself.
+    return !paused && machine?.state === "unreachable" && !machine.movedTo;
+  });
+  const facts = silent.map((node) => describeSilence(node, sources));
+  if (kubeProxy?.state === "unknown") facts.push(`kube-proxy: ${kubeProxy.reason}`);
+  const controlPlane = declared.nodes.filter(isControlPlane);
+  // Only the API knows which nodes an earlier run left unverified.
+  if (api.state !== "ready" && controlPlane.some((node) => mayHaveJoined(nodes.get(node.hostname))))
+    facts.push(`no API server is ready (${api.reason})`);
+  if (facts.length === 0) return { silent, facts };
+
+  const { refusals, actions } = planChanges(sources);
+  const diagnosis = diagnose(sources, actions);
+  // A refusal stops the run anyway.
+  if ([...refusals, ...diagnosis].some(prevents)) return { silent, facts: [] };
+
+  const reasonFor = (awaited: readonly NodeSpec[]) =>
+    awaited.flatMap((node) => {
+      const expected = expectationOf(node, observed, symptoms) ?? presume(context, sources, node);
+      return expected ? `${node.hostname} ${expected}` : [];
+    })[0];
+  if (api.state === "ready") return { silent, facts, reason: reasonFor(silent) };
+  const ofApi = reasonFor(controlPlane);
+  const hasWork = mayEndOutage(sources, actions);
+  return {
+    silent,
+    facts: diagnosis[0] ? [describeFinding(diagnosis[0])] : facts,
+    reason: reasonFor(silent) ?? (hasWork ? undefined : ofApi),
+    leavesApiToSteps: hasWork && ofApi !== undefined,
+  };
+}
+
+/**
+ * Finds a reason to wait for a node in what is known without the cluster: this computer's memo and
+ * snapshots, and what the preview has read from Pulumi's state.
+ */
+function presume(
+  context: ReadContext,
+  { observed, confirmed, snapshot }: PlanSources,
+  { hostname }: NodeSpec,
+): Expectation | undefined {
+  if (observed.api.state === "ready") return undefined;
+  if (hasJustDisrupted(context)) return "may have an unfinished change";
+  const preview = confirmed.at(-1);
+  const hasExisted = snapshot !== "none" || [...observed.nodes.values()].some(mayHaveJoined);
+  const isNew = preview ? preview.bootstraps : !hasExisted;
+  if (isNew) return "is being created";
+  // A fresh checkout, as in CI, cannot know whether an earlier run has begun the planned work.
+  const disrupts = exceeds(preview?.nodes[hostname] ?? "none", "live");
+  return disrupts && !context.memo.read() ? "may have an unfinished change" : undefined;
+}
+
+function describeSilence(node: NodeSpec, { observed }: PlanSources): string {
+  const { reason } = observed.nodes.get(node.hostname) as UnreachableNode;
+  const mayPause =
+    nodeObjectOf(observed, node) && !mayHaveBroken(baselineIn(observed), node.hostname);
+  const hint = mayPause ? " (switch it on, or set paused: true to continue without it)" : "";
+  return `${nameOf(node)}: ${reason}${hint}`;
+}

@@ -1,0 +1,57 @@
+/**
+ * Decides how long to wait for a node or for the Kubernetes API. A run waits for its full timeout only
+ * if it has a reason to expect an answer: a machine that is being created, a change that may be
+ * unfinished, or a node that reports that it boots. Otherwise it stops after about a minute.
+ */
+
+import { isFailing } from "../model/conditions.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { generationOf, isNewNode, isUnverified } from "../model/node-state.ts";
+import { nodeObjectOf, type Observed } from "../observe/observe.ts";
+import { type EtcdSymptoms, membersIn } from "../observe/symptoms.ts";
+
+/** How long a run waits without a reason. That outlasts lost packets and a service's restart. */
+export const briefWaitSeconds = 60;
+
+/** Why a node is expected to answer, or to start working. */
+export type Expectation = "is being created" | "may have an unfinished change" | "is booting";
+
+/**
+ * Whether this computer has disrupted the cluster so recently that a node may still be rebooting. A
+ * reboot may take three node timeouts (actions/await-reboot.ts).
+ */
+export function hasJustDisrupted({ memo, clock, cluster }: ReadContext): boolean {
+  const { disruptedAt = -Infinity } = memo.read() ?? {};
+  return Math.abs(clock.now() - disruptedAt) < 3 * cluster.nodeTimeoutSeconds;
+}
+
+/** Returns the reason that the cluster itself gives for waiting for a node, if it gives any. */
+export function expectationOf(
+  node: NodeRef & { readonly generation?: number },
+  observed: Observed,
+  etcd: EtcdSymptoms | undefined,
+): Expectation | undefined {
+  if (isBooting(node, observed, etcd)) return "is booting";
+  if (observed.api.state !== "ready") return undefined;
+  const kubeNode = nodeObjectOf(observed, node);
+  if (!kubeNode || (node.generation ?? 0) > generationOf(kubeNode)) return "is being created";
+  if (isUnverified(kubeNode)) return "may have an unfinished change";
+  const answers = observed.nodes.get(node.hostname)?.state === "configured";
+  return answers && isNewNode(kubeNode) ? "is being created" : undefined;
+}
+
+/** Talos stays in the stage `booting` if a service cannot start, or if etcd finds no quorum. */
+function isBooting({ hostname }: NodeRef, { nodes }: Observed, etcd: EtcdSymptoms | undefined) {
+  const machine = nodes.get(hostname);
+  if (machine?.state === "unreachable") return machine.isRestarting;
+  if (machine?.state !== "configured" || !machine.details) return false;
+  const { installation, conditions } = machine.details;
+  if (installation) return true;
+  const stuck = membersIn(etcd, "damaged", "disk full", "failed", "leaderless");
+  return (
+    isFailing(conditions, "MachineRunning") &&
+    !isFailing(conditions, "ComponentsStart") &&
+    !stuck.some((member) => member.hostname === hostname)
+  );
+}

@@ -1,0 +1,125 @@
+/** A run waits for its full timeout only if it has a reason to expect an answer. */
+import { describe, expect, test } from "vitest";
+import { Simulation } from "../simulation.ts";
+import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
+import { converge, expectSuccess, rewriteTalos } from "../support/helpers.ts";
+import { defaultTimeouts } from "../support/stack.ts";
+import type { RunResult } from "../support/user.ts";
+
+function cutOff(sim: Simulation): void {
+  for (const { hostname } of sim.cluster.machines) sim.inject("unreachable", hostname);
+}
+
+/** Runs `pulumi up` with its preview. */
+async function previewAndUp(sim: Simulation) {
+  await sim.preview();
+  return sim.confirm();
+}
+
+function expectEarlyStop({ outcome, seconds, error }: RunResult): void {
+  expect(outcome).not.toBe("succeeded");
+  expect(seconds).toBeLessThan(150);
+  expect(error).toContain("connection");
+  expect(error).not.toMatch(/bootstrap|erases/);
+}
+
+describe.each<[string, (sim: Simulation) => void]>([
+  ["no node answers", cutOff],
+  ["only the worker answers", (sim) => sim.inject("powerOff", "c1")],
+  ["port 6443 is blocked", (sim) => sim.inject("apiUnreachable")],
+])("if %s", (_, fault) => {
+  test.each<[string, (sim: Simulation) => void]>([
+    ["no edit", () => {}],
+    ["a live edit", (sim) => sim.stack.patch("sysctl")],
+    ["an upgrade", declareUpgrade],
+  ])("a run with %s shows a timer and the advice, and stops early", async (_, edit) => {
+    const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+    edit(sim);
+    fault(sim);
+    const run = await previewAndUp(sim);
+    expect(run.log[0]).toMatch(/\(\d+s of 1m00s\).*connection/);
+    expectEarlyStop(run);
+  });
+});
+
+test.each<[string, (sim: Simulation) => Promise<RunResult>]>([
+  ["reboot", (sim) => sim.reboot()],
+  ["remove-node", (sim) => sim.removeNode("w1", "reset")],
+  ["reset", (sim) => sim.reset()],
+  ["restore", (sim) => sim.restore()],
+])("phoebe %s stops early if no node answers", async (_, command) => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+  cutOff(sim);
+  expectEarlyStop(await command(sim));
+});
+
+test("a change that has just finished is no reason to wait", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1 });
+  declareUpgrade(sim);
+  await converge(sim);
+  cutOff(sim);
+  expectEarlyStop(await sim.up());
+});
+
+test("a worker that has only just gone silent is not waited for a second time", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+  declareUpgrade(sim);
+  sim.inject("unreachable", "w1");
+  expectEarlyStop(await sim.up());
+});
+
+describe("after a kill, while the only node takes minutes to reboot", () => {
+  async function killed() {
+    const { sim } = await ordinaryCluster({ controlPlane: 1 });
+    sim.cluster.rebootSeconds = 500;
+    sim.stack.patch("needsReboot");
+    sim.after("reboot c1", () => sim.kill());
+    await sim.up();
+    sim.wait(20);
+    return sim;
+  }
+
+  test("the rerun says why it waits, and succeeds", async () => {
+    const { log } = await converge(await killed());
+    expect(log[0]).toContain("of 10m00s, because c1 may have an unfinished change");
+  });
+
+  test("a rerun in a fresh checkout succeeds", async () => {
+    const sim = await killed();
+    sim.cluster.memos.clear();
+    await expectSuccess(sim, previewAndUp(sim));
+  });
+
+  test("a revert succeeds", async () => {
+    const sim = await killed();
+    sim.stack.revert("needsReboot");
+    await converge(sim);
+  });
+});
+
+test("the machines of a new cluster are waited for", async () => {
+  const sim = new Simulation({ controlPlane: 1, stack: defaultTimeouts });
+  sim.injectFor(300, "powerOff", "c1");
+  await converge(sim);
+});
+
+test("a new machine that never answers is waited for only once", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1 });
+  sim.addNode("w1");
+  sim.inject("powerOff", "w1");
+  expect(Math.round((await previewAndUp(sim)).seconds / 600)).toBe(1);
+});
+
+test.each([1, 3])("one of %i members that reports that it boots is waited for", async (size) => {
+  const { sim } = await ordinaryCluster({ controlPlane: size });
+  const last = sim.machine(`c${size}`);
+  last.etcdDownCause = "clock";
+  sim.injectFor(300, "etcdDown", last.hostname);
+  rewriteTalos("machineStatuses", (all, addresses) =>
+    all.map((each, index) =>
+      addresses[index] === last.address && !last.etcd.value ? { ...each, stage: "booting" } : each,
+    ),
+  );
+  if (size > 1) sim.stack.patch("needsReboot", "c1");
+  expect((await converge(sim)).seconds).toBeGreaterThan(300);
+});

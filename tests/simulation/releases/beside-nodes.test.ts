@@ -1,0 +1,64 @@
+/** Rollouts in which a release's edit and the nodes' changes depend on each other. */
+import { describe, expect, test } from "vitest";
+import type { Machine } from "../model/machine.ts";
+import { charts } from "../model/releases.ts";
+import type { Simulation } from "../simulation.ts";
+import { converge, smallCluster } from "../support/helpers.ts";
+import { addReleases, declareChart } from "../support/releases.ts";
+
+describe("after a CNI's edit has cut off the pods, and a patch has not helped", () => {
+  async function afterWrongGuess() {
+    const sim = await smallCluster({ workers: 2 });
+    const { versionOn } = addReleases(sim);
+    sim.cluster.probePods.isCutOff = (machine: Machine) =>
+      versionOn(machine) === charts.silent && !machine.active?.text.includes("max-pods");
+    declareChart(sim, "cilium", "silent");
+    await sim.up();
+    sim.drift("w2", "undeclaredSecret");
+    sim.stack.patch("needsReboot", "w2");
+    expect((await sim.up()).changes).toContain("reboot w2");
+    return sim;
+  }
+
+  test("one commit can replace that patch with one that works", async () => {
+    const sim = await afterWrongGuess();
+    sim.stack.revert("needsReboot");
+    sim.stack.patch("kubelet");
+    await converge(sim);
+  });
+
+  test("the revert of that patch does not clear the halt", async () => {
+    const sim = await afterWrongGuess();
+    sim.stack.revert("needsReboot");
+    sim.after("reboot w2", () => sim.kill());
+    await sim.up();
+    expect(JSON.parse(sim.cluster.baseline.data["baseline.json"]).halt.state).toBe("standing");
+  });
+
+  test("the oracle lets a run remove a manual setting for the second time", async () => {
+    const sim = await afterWrongGuess();
+    sim.drift("w2", "undeclaredSecret");
+    sim.wait(60);
+    expect((await sim.up()).changes.join()).toContain("applyConfig w2");
+  });
+});
+
+test.each<[string, (sim: Simulation) => unknown]>([
+  [
+    "an interrupted upgrade",
+    (sim) => {
+      sim.after("upgrade w1", () => sim.kill());
+      return sim.up();
+    },
+  ],
+  ["a power cut", (sim) => sim.powerCycle("w1")],
+])("an agent that is starting after %s does not move the CNI first", async (_, restart) => {
+  const sim = await smallCluster({ workers: 2 });
+  addReleases(sim).agents.startSeconds = 60;
+  sim.wait(600);
+  sim.stack.talosVersion = "v1.14.2";
+  declareChart(sim, "cilium", "harmless");
+  await restart(sim);
+  sim.wait(25);
+  expect((await sim.preview()).work.releaseOrder).toBe("after nodes");
+});

@@ -1,0 +1,43 @@
+import { execFileSync } from "node:child_process";
+import { afterEach, expect, test } from "vitest";
+import { parsePulumiOptions } from "../../../lib/clients/pulumi-process.ts";
+import { commandLine, recordInvocation } from "../../../lib/util/command-line.ts";
+import { projectRoot } from "../../../lib/util/paths.ts";
+
+afterEach(() => recordInvocation({}));
+
+test.each([
+  [{}, "up", "pulumi up"],
+  [{}, "restore", "phoebe restore"],
+  [{ subcommand: "preview" }, "up", "phoebe up"],
+  [{ subcommand: "up", stack: "staging" }, "up", "phoebe up --stack staging"],
+  [{ subcommand: "up", stack: "staging" }, "cancel", "pulumi cancel --stack staging"],
+  [{ stack: "org/home/a b" }, "restore", "phoebe restore --stack 'org/home/a b'"],
+] as const)("after %j, the advice for %s is %s", (invocation, subcommand, line) => {
+  recordInvocation(invocation);
+  expect(commandLine(subcommand)).toBe(line);
+});
+
+test.each([
+  ["up --yes --stack staging", "staging", false],
+  ["up --stack=staging", "staging", false],
+  ["-C home up -ys staging", "staging", false],
+  ["up -s=staging", "staging", false],
+  ["preview --expect-no-changes --diff", undefined, true],
+  ["preview --expect-no-changes=false", undefined, false],
+])("pulumi %s has the stack %s, and expects no changes: %s", (args, stack, expectsNoChanges) => {
+  expect(parsePulumiOptions(args.split(" "))).toEqual({ stack, expectsNoChanges });
+});
+
+test("no module builds a command while it is loaded, before the stack is known", () => {
+  const script = `for (const file of fs.globSync("{cli,components,lib}/**/*.ts"))
+    if (!file.endsWith("/main.ts")) await import("./" + file)`;
+  // `commandLine` throws on this value, with the name of the module in its stack.
+  const env = { ...process.env, PHOEBE_INVOCATION: "not JSON" };
+  const load = () =>
+    execFileSync(process.execPath, ["--input-type=module", "--eval", script], {
+      cwd: projectRoot,
+      env,
+    });
+  expect(load).not.toThrow();
+});
