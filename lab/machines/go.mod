@@ -6,6 +6,7 @@ require (
 	github.com/cosi-project/runtime v1.16.3
 	github.com/google/uuid v1.6.0
 	github.com/siderolabs/crypto v0.6.5
+	github.com/siderolabs/go-procfs v0.1.2
 	github.com/siderolabs/grpc-proxy v0.5.2
 	github.com/siderolabs/talos/pkg/machinery v1.14.1
 	github.com/stretchr/testify v1.12.1

@@ -61,6 +61,32 @@ var officialExtensions = strings.Fields(`
 	uinput usb-audio-drivers usb-modem-drivers util-linux-tools v4l-uvc-drivers vc4
 	vmtoolsd-guest-agent wasmedge xe xen-guest-agent youki zerotier zfs`)
 
+// extensionAliases are former names, which Image Factory serves but does not list.
+var extensionAliases = map[string]string{
+	"amdgpu-firmware":                "amdgpu",
+	"gasket":                         "gasket-driver",
+	"i915-ucode":                     "i915",
+	"nonfree-kmod-nvidia":            "nonfree-kmod-nvidia-lts",
+	"nvidia-container-toolkit":       "nvidia-container-toolkit-lts",
+	"nvidia-fabricmanager":           "nvidia-fabric-manager-lts",
+	"nvidia-open-gpu-kernel-modules": "nvidia-open-gpu-kernel-modules-lts",
+	"talos-vmtoolsd":                 "vmtoolsd-guest-agent",
+	"usb-modem":                      "usb-modem-drivers",
+	"v4l-uvc":                        "v4l-uvc-drivers",
+	"xe-guest-utilities":             "xen-guest-agent",
+}
+
+// officialOverlays are the commonly used boards.
+var officialOverlays = strings.Fields(`
+	jetson_nano nanopi-r4s orangepi-5 rock5b rock64 rockpi4 rpi_5 rpi_generic turingrk1`)
+
+// currentName returns an extension's name as officialExtensions would list it.
+func currentName(extension string) string {
+	name := strings.TrimPrefix(extension, "siderolabs/")
+
+	return cmp.Or(extensionAliases[name], name)
+}
+
 // Schematic customizes a Talos image. Its fields and their order must match Image Factory's,
 // because the schematic ID is a hash of their YAML.
 type Schematic struct {
@@ -177,8 +203,14 @@ func (f *Factory) CheckPull(ref string) error {
 			return err
 		}
 
+		if name := schematic.Overlay.Name; name != "" && !slices.Contains(officialOverlays, name) {
+			return fmt.Errorf(
+				"%s: official overlay %q is not available for Talos version %s", ref, name, version,
+			)
+		}
+
 		for _, extension := range schematic.Customization.SystemExtensions.Official {
-			name := strings.TrimPrefix(extension, "siderolabs/")
+			name := currentName(extension)
 			if !slices.Contains(officialExtensions, name) && !IsNewerTalos(version) {
 				return fmt.Errorf(
 					"%s: official extension %q is not available for Talos version %s", ref,
@@ -195,13 +227,26 @@ func (f *Factory) CheckPull(ref string) error {
 	return nil
 }
 
+// Lookup returns a stored schematic and its YAML. Both are empty for an unknown ID.
+func (f *Factory) Lookup(id string) (*Schematic, string) {
+	text, _ := f.read(id)
+
+	schematic, err := Parse(text)
+	if err != nil {
+		return &Schematic{}, ""
+	}
+
+	return schematic, string(text)
+}
+
 // Extensions returns the system extensions in a schematic's image, or nil for an unknown ID.
 func (f *Factory) Extensions(id, talosVersion string) []extensions.Metadata {
 	var installed []extensions.Metadata
 
-	text, _ := f.read(id)
+	schematic, _ := f.Lookup(id)
 	for _, name := range officialExtensions {
-		if strings.Contains(string(text), "- siderolabs/"+name+"\n") {
+		hasName := func(extension string) bool { return currentName(extension) == name }
+		if slices.ContainsFunc(schematic.Customization.SystemExtensions.Official, hasName) {
 			installed = append(installed, extensions.Metadata{
 				Name: name, Version: talosVersion, Author: "Sidero Labs",
 			})
@@ -216,7 +261,8 @@ func (f *Factory) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /schematics", f.postSchematic)
 	mux.HandleFunc("GET /schematics/{id}", f.getSchematic)
-	mux.HandleFunc("GET /version/{version}/extensions/official", listExtensions)
+	mux.Handle("GET /version/{version}/extensions/official", list("siderolabs/", officialExtensions))
+	mux.Handle("GET /version/{version}/overlays/official", list("", officialOverlays))
 
 	return mux
 }
@@ -251,17 +297,20 @@ func (f *Factory) getSchematic(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(text)
 }
 
-func listExtensions(w http.ResponseWriter, r *http.Request) {
-	if !isReleased(r.PathValue("version")) {
-		http.Error(w, "version is not available", http.StatusNotFound)
+// list serves a list of extensions or overlays.
+func list(prefix string, names []string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !isReleased(r.PathValue("version")) {
+			http.Error(w, "version is not available", http.StatusNotFound)
 
-		return
+			return
+		}
+
+		listed := []map[string]string{}
+		for _, name := range names {
+			listed = append(listed, map[string]string{"name": prefix + name})
+		}
+
+		_ = json.NewEncoder(w).Encode(listed)
 	}
-
-	listed := []map[string]string{}
-	for _, name := range officialExtensions {
-		listed = append(listed, map[string]string{"name": "siderolabs/" + name})
-	}
-
-	_ = json.NewEncoder(w).Encode(listed)
 }

@@ -121,6 +121,13 @@ func (t *runningTalos) upgrade(ctx context.Context, image string, report func(st
 		return err
 	}
 
+	// The upgrade API of Talos 1.13 and later does not pass the config's kernel arguments on.
+	var extraArgs []string
+	if cfg := t.config(); cfg != nil && !t.talosAtLeast("v1.13") {
+		extraArgs = cfg.Machine().Install().ExtraKernelArgs()
+	}
+
+	wanted.GrubCmdline = t.grubCmdline(t.config(), extraArgs)
 	installed.Active, installed.Previous = &wanted, installed.Active
 	t.logLab("upgraded from %s to %s", t.build.Version, wanted.Version)
 

@@ -21,7 +21,11 @@ const emptySchematicInstaller = "factory.talos.dev/metal-installer/" +
 	"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
 
 // talosBuild identifies a Talos build by installer image, version and schematic ID.
-type talosBuild struct{ Image, Version, Schematic string }
+type talosBuild struct {
+	Image, Version, Schematic string
+	// GrubCmdline is the command line that the installer built. If empty, the image's own is used.
+	GrubCmdline string
+}
 
 func (b talosBuild) isSecureBoot() bool { return strings.Contains(b.Image, "-secureboot/") }
 

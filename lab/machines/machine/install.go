@@ -81,6 +81,7 @@ func (t *runningTalos) install(cfg config.Provider) error {
 		return t.disk.setInstallation(installation{Device: device})
 	}
 
+	wanted.GrubCmdline = t.grubCmdline(cfg, cfg.Machine().Install().ExtraKernelArgs())
 	t.logLab("installed %s on %s", wanted.Version, device)
 
 	return errors.Join(

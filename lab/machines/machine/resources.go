@@ -44,7 +44,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&network.RouteStatus{}, &network.ResolverStatus{}, &network.TimeServerStatus{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
-	&runtime.Version{},
+	&runtime.Version{}, &runtime.KernelCmdline{},
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
@@ -142,11 +142,15 @@ func (t *runningTalos) publishMachineResources() error {
 
 	security := runtime.NewSecurityStateSpec(runtime.NamespaceName)
 	security.TypedSpec().SecureBoot = t.build.isSecureBoot()
+	security.TypedSpec().BootedWithUKI = t.build.isSecureBoot()
+
+	cmdline := runtime.NewKernelCmdline()
+	cmdline.TypedSpec().Cmdline = t.cmdline()
 
 	platform := runtime.NewPlatformMetadataSpec(runtime.NamespaceName, runtime.PlatformMetadataID)
 	platform.TypedSpec().Platform = "metal"
 
-	all := []resource.Resource{version, security, platform}
+	all := []resource.Resource{version, security, cmdline, platform}
 	_, err := t.publish(slices.Concat(all, t.defaultDisks(), t.extensionStatuses())...)
 
 	return errors.Join(err, t.publishHardware(), t.applyLoseDiskFault(), t.publishVolumes())
@@ -176,12 +180,10 @@ func (t *runningTalos) defaultDisks() (all []resource.Resource) {
 }
 
 // extensionStatuses lists the system extensions. As in Image Factory's images, the last one holds
-// the schematic ID. The lab includes the schematic's YAML only for the boot media.
+// the schematic's ID and YAML.
 func (t *runningTalos) extensionStatuses() (all []resource.Resource) {
 	schematic := extensions.Metadata{Name: "schematic", Version: t.build.Schematic}
-	if schematic.Version == t.bootMedia.Schematic {
-		schematic.ExtraInfo = t.hardware.Schematic
-	}
+	_, schematic.ExtraInfo = t.lab.options.Factory.Lookup(t.build.Schematic)
 
 	installed := append(
 		slices.Clone(t.lab.options.Factory.Extensions(t.build.Schematic, t.build.Version)),
