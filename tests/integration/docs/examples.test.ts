@@ -58,3 +58,21 @@ test.each(examples.map(({ location, text }) => [location, text]))(
     await validate(text);
   },
 );
+
+test("the files of the guide to mixed hardware make one stack, without warnings", async () => {
+  const [entries = "", ...files] = examples
+    .filter(({ location }) => location.includes("mixed-hardware.md"))
+    .map(({ text }) => text);
+  const root = project(Object.fromEntries(files.map((text) => [/^# (.*)/.exec(text)?.[1], text])));
+  const { warnings, configs } = await readStack(root, stackFile, {
+    ...base,
+    schematic: "stacks/home/schematic.yaml",
+    patches: "stacks/home/patches",
+    nodes: [...base.nodes, ...parse(entries)],
+  });
+  expect(warnings).toEqual([]);
+  for (const text of ["nvidia_uvm", "longhorn", "bond0.20"]) {
+    expect(configs.get("tower")).toContain(text);
+    expect(configs.get("pi")).not.toContain(text);
+  }
+});
