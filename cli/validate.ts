@@ -1,6 +1,6 @@
 import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
-import type { Stack } from "../lib/config/load.ts";
+import { checkSchematics, type Stack } from "../lib/config/load.ts";
 import { previousToolWarnings } from "../lib/config/previous-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
 import { readStackConfig } from "../lib/config/settings.ts";
@@ -53,8 +53,8 @@ const rebuildVerdicts: Record<Rebuild["verdict"], Verdict> = {
 };
 
 /**
- * `phoebe validate`: runs the checks that need no cluster. Only `--rebuild` downloads charts, and
- * only `--secrets` uses credentials.
+ * `phoebe validate`: runs the checks that need no cluster. Only `--rebuild` downloads charts and
+ * asks Image Factory, and only `--secrets` uses credentials.
  */
 export async function validate(options: ValidateOptions): Promise<number> {
   const refs = namedOrAllStacks(options.stack);
@@ -93,8 +93,12 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
       secrets: options.secrets ? "readable" : undefined,
     };
     if (options.rebuild) {
-      const rebuild = await checkRebuild(projectRoot, stack);
-      return { ...loaded, valid: rebuildVerdicts[rebuild.verdict], rebuild };
+      const [rebuild, ofFactory] = await Promise.all([
+        checkRebuild(projectRoot, stack),
+        checkSchematics(projectRoot, stack),
+      ]);
+      const warnings = [...loaded.warnings, ...ofFactory];
+      return { ...loaded, valid: rebuildVerdicts[rebuild.verdict], warnings, rebuild };
     }
     const { note, warnings } = await checkRebuildOffline(stack);
     return { ...loaded, note, warnings: [...loaded.warnings, ...warnings] };

@@ -76,6 +76,8 @@ interface Options {
  * @param sources - Either nodes' addresses, or machine config files and folders.
  */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
+  if (options.imageFactory?.includes("@"))
+    throw new UserError("--image-factory: phoebe does not support an Image Factory with a login.");
   await checkTools(options.encrypted ? ["talosctl", "sops"] : ["talosctl"]);
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
   const findings = areFiles

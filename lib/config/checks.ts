@@ -275,6 +275,17 @@ const versions = {
   },
   "upgrade-platform": { against: "Upgrading a node to the image for another platform" },
   "upgrade-secure-boot": { against: "Turning SecureBoot on or off in an upgrade" },
+  "secure-boot-factory": {
+    against: "Moving a SecureBoot node to another Image Factory, which may sign with another key",
+    override: { scope: "run", subject: "<node>", risk: "can leave a machine that does not boot" },
+  },
+  "board-overlay": { against: "Giving an amd64 machine an image with an arm64 board's overlay" },
+  "kernel-arguments": {
+    against:
+      "Losing kernel arguments in an upgrade, or upgrading before the edit that makes GRUB " +
+      "use them",
+    override: { scope: "run", subject: "<node>", risk: "boots the node without those arguments" },
+  },
   "custom-image": {
     against: "Replacing a Talos image that is not from Image Factory",
     override: { scope: "run", subject: "<node>", risk: "removes what the custom image adds" },

@@ -4,9 +4,7 @@ import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import pMap from "p-map";
 import { installsCni } from "../machine-config/addons.ts";
-import { pathOf } from "../machine-config/lookup.ts";
 import { documentsIn } from "../machine-config/parse.ts";
-import { readSetting } from "../machine-config/read.ts";
 import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
@@ -30,6 +28,7 @@ import {
   checkInstallExtensions,
   contradictionWarnings,
 } from "./machines/boot-checks.ts";
+import { factoryWarnings } from "./machines/factory-catalog.ts";
 import { checkLayouts } from "./machines/layout-checks.ts";
 import { installerWarnings } from "./machines/patch-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
@@ -39,14 +38,9 @@ import {
   versionWarnings,
 } from "./machines/removed-settings.ts";
 import { fillConfig, renderNodes } from "./machines/render.ts";
-import {
-  type DeclaredSchematic,
-  extensionWarnings,
-  installerImage,
-  readSchematics,
-} from "./machines/schematic.ts";
+import { type DeclaredSchematic, installerImage, readSchematics } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
-import { variableWarnings } from "./previous-tools.ts";
+import { schematicVariableWarnings, variableWarnings } from "./previous-tools.ts";
 import type { Cluster, Node } from "./schema.ts";
 import {
   assertSecretsUnshared,
@@ -130,9 +124,9 @@ export async function readStack(
     ...searchPatches(patches, plainSecretsIn),
     ...searchPatches(patches, installerWarnings),
     ...searchPatches(patches, variableWarnings),
+    ...schematicVariableWarnings(root, cluster),
     ...schematicSecretWarnings(schematics.values()),
     ...contradictionWarnings(cluster, configs, schematics),
-    ...kernelArgumentWarnings(configs),
     ...outdatedSettingWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
     ...fileWarnings,
@@ -206,19 +200,6 @@ function checkSecretsFile(
   return readSecretsFile(root, secrets).warnings;
 }
 
-/** Warns of `machine.install.extraKernelArgs`, which a Talos upgrade does not read. */
-function kernelArgumentWarnings(configs: ReadonlyMap<string, string>): Problem[] {
-  const affected = [...configs]
-    .filter(([, config]) => readSetting(documentsIn(config), "kernelArguments"))
-    .map(([hostname]) => hostname);
-  if (affected.length === 0) return [];
-  const detail =
-    "has no effect on a running node, and is lost when Talos is upgraded. Move it to " +
-    "customization.extraKernelArgs in the schematic, and set machine.install.grubUseUKICmdline " +
-    "to true";
-  return [{ path: `${pathOf("kernelArguments", "legacy")} of ${affected.join(", ")}`, detail }];
-}
-
 function outdatedSettingWarnings(
   cluster: Cluster,
   configs: ReadonlyMap<string, string>,
@@ -236,7 +217,7 @@ function outdatedSettingWarnings(
 
 /** The options of `openStack`. */
 export interface OpenOptions {
-  /** Whether to fetch the charts and check the extensions. The default is true. */
+  /** Whether to fetch the charts and check the schematics. The default is true. */
   readonly charts?: boolean;
 }
 
@@ -256,7 +237,7 @@ export async function openStack(
   registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
   const [{ bundle, values }, extensions] = await Promise.all([
     openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
-    charts ? checkExtensions(root, stack) : [],
+    charts ? checkSchematics(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
   assertBundleNotInApps(stack, bundle);
@@ -308,12 +289,12 @@ async function fillConfigs(
   return new Map(await pMap(nodes, fill, { concurrency: 2 }));
 }
 
-/** Warns of system extensions that Image Factory does not list for a node's Talos version. */
-async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
+/** Warns of extensions and overlays that Image Factory does not list for a node's Talos version. */
+export async function checkSchematics(root: string, stack: Stack): Promise<string[]> {
   const warnings = declaredTalosVersions(stack).map((talosVersion) => {
     const nodes = stack.nodes.filter((node) => talosVersionOf(stack, node) === talosVersion);
     const schematics = new Map(nodes.map(({ schematic }) => [schematic.id, schematic]));
-    return extensionWarnings(root, { ...stack, talosVersion }, schematics.values());
+    return factoryWarnings(root, { ...stack, talosVersion }, [...schematics.values()]);
   });
   return (await Promise.all(warnings)).flat();
 }

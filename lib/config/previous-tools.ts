@@ -87,8 +87,8 @@ export function previousToolWarnings(
   );
 }
 
-/** Matches a variable of talhelper, `${NAME}`, or of a TOPF template, `{{ .Data.name }}`. */
-const variable = /\$\{\w+[^}]*\}|\{\{-? *\.[^}]*\}\}/;
+/** Matches a variable of talhelper, `${NAME}`, or of a template: `{{ .Data.x }}`, `{{ ENV.X }}`. */
+const variable = /\$\{\w+[^}]*\}|\{\{-? *[.\w][^}]*\}\}/;
 
 /** Warns of variables in a patch. Those in files, manifests, pods and udev rules are left alone. */
 export function variableWarnings(file: string, text: string): Problem[] {
@@ -102,4 +102,22 @@ export function variableWarnings(file: string, text: string): Problem[] {
       `there, or for a secret, a reference: see ${docLink("guides/secrets.md")}`;
     return { path: locationOf(file, scalar), detail };
   });
+}
+
+/** Warns of variables in the schematics. An embedded config may have scripts, and is left alone. */
+export function schematicVariableWarnings(root: string, { nodes, schematic }: Cluster): Problem[] {
+  const files = new Set(nodes.flatMap((node) => node.schematic ?? schematic ?? []));
+  return [...files].flatMap((file) =>
+    scalarsIn(readOptionalText(root, file) ?? "").flatMap((scalar) => {
+      const [found] = variable.exec(scalar.value) ?? [];
+      // Talos itself fills in variables such as ${uuid} in the URL of talos.config.
+      const isExempt =
+        scalar.value.startsWith("talos.config=") || scalar.path.includes("embeddedMachine");
+      if (!found || isExempt) return [];
+      const detail =
+        `phoebe substitutes no variables, so the image gets the text ${found}. ` +
+        "Write the value there";
+      return { path: locationOf(file, scalar), detail };
+    }),
+  );
 }

@@ -261,14 +261,18 @@ export const clusterSchema = z.strictObject({
     ),
   imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
-    `expected a URL without a path, for example ${officialFactory}`,
+    `expected a URL without a path or a login, for example ${officialFactory}. phoebe does not ` +
+      "support an Image Factory that needs a login",
   )
     .refine((url) => URL.canParse(url), {
       error: "expected a valid host and a port up to 65535",
       when: ({ issues }) => issues.length === 0,
     })
     .default(officialFactory)
-    .describe("The Image Factory that stores the schematics and serves the installer images."),
+    .describe(
+      "The Image Factory that stores the schematics and serves the installer images. " +
+        "A factory that needs a login is not supported.",
+    ),
   chartMirror: stringMatching(
     /^(https?:\/\/[^@\s]+[^/@\s]|[^:@\s]+)$/,
     "expected a chart repository URL without a trailing slash, or a directory of chart archives",

@@ -6,6 +6,18 @@ import { stringsIn, valueAt } from "../util/values.ts";
 const withoutLinks =
   /ucode|i915|amdgpu|nvidia|-tools$|guest-agent|vmtoolsd|zfs|btrfs|drbd|nfs|fuse|nut-client|gvisor|kata|crun|spin|wasm|binfmt|uinput|mei$|mdadm|nvme-cli|gasket|v4l/;
 
+/** Lists the strings below a key of a schematic. A node can report any text, even invalid YAML. */
+export function schematicStringsAt(schematic: string, ...keys: string[]): string[] {
+  try {
+    return stringsIn(valueAt(parse(schematic, { logLevel: "error" }), ...keys));
+  } catch {
+    return [];
+  }
+}
+
+/** Returns the name of a schematic's overlay, such as `rpi_generic`, if it has one. */
+export const overlayIn = (schematic: string) => schematicStringsAt(schematic, "overlay", "name")[0];
+
 /**
  * Lists an image's platform, its board's overlay, and the extensions and kernel arguments that can
  * add or rename a link. Two images with the same traits find the same links.
@@ -13,12 +25,10 @@ const withoutLinks =
  * @param schematic - YAML. Empty if the image does not say.
  */
 export function imageTraitsOf(platform: string, schematic: string): string[] {
-  const content = parse(schematic);
-  const customization = (...keys: string[]) =>
-    stringsIn(valueAt(content, "customization", ...keys));
+  const customization = (key: string) => schematicStringsAt(schematic, "customization", key);
   return [
     `platform ${platform}`,
-    ...stringsIn(valueAt(content, "overlay", "name")).map((name) => `overlay ${name}`),
+    ...schematicStringsAt(schematic, "overlay", "name").map((name) => `overlay ${name}`),
     ...customization("systemExtensions").filter((name) => !withoutLinks.test(name)),
     // Only the names, because a value may be secret.
     ...customization("extraKernelArgs").flatMap(

@@ -45,6 +45,7 @@ import {
 } from "../rollout/observe/etcd.ts";
 import { readHealthChecks } from "../rollout/observe/health-checks.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
+import { explainMissingArguments } from "../rollout/observe/kernel-arguments.ts";
 import { isNodeReady, readyApiServer, reportedVersionsOf } from "../rollout/observe/kubernetes.ts";
 import {
   baselineIn,
@@ -330,10 +331,11 @@ async function readNodeStatus(
   }
 
   const configs = [observedNode.active, observedNode.persisted, node.machineConfig];
-  const [{ conditions: own }, diagnostics, otherDisk] = await Promise.all([
+  const [{ conditions: own }, diagnostics, otherDisk, ofKernel] = await Promise.all([
     readNodeHealth(context, node, inKubernetes(context, observed, node)),
     readDiagnostics(context, node, configs),
     findUndeclaredSystemDisk(context, node),
+    explainMissingArguments(context, node, observedNode),
   ]);
   const etcd = isControlPlane(node)
     ? await readEtcdState(context, node, membership, own)
@@ -356,7 +358,10 @@ async function readNodeStatus(
       ...(etcd?.conditions ?? []),
     ],
     causes: failing(own).length > 0 ? await explainNode(context, node, configs, own) : [],
-    notes: otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : [],
+    notes: [
+      ...(otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : []),
+      ...ofKernel,
+    ],
   };
 }
 

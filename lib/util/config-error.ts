@@ -3,7 +3,7 @@
 import { closest, distance } from "fastest-levenshtein";
 import type { z } from "zod";
 import { UncheckedError, UserError } from "./errors.ts";
-import { truncate } from "./redact.ts";
+import { redacted, truncate } from "./redact.ts";
 
 /** Longer values are truncated in messages. */
 const maxValueLength = 200;
@@ -29,9 +29,13 @@ export class ConfigError extends UserError {
   }
 }
 
+/** Matches the `:password@` of a URL in JSON, even of an invalid URL, but not an image's digest. */
+const urlPassword = /:(?!\/\/)(?:\\.|[^"\\])*@(?!sha256:)/g;
+
 function formatProblem({ path, value, detail }: Problem): string {
   if (value === undefined) return `  ${path}: ${detail}`;
-  return `  ${path}: ${truncate(JSON.stringify(value), maxValueLength)}: ${detail}`;
+  const shown = JSON.stringify(value).replace(urlPassword, `:${redacted}@`);
+  return `  ${path}: ${truncate(shown, maxValueLength)}: ${detail}`;
 }
 
 /**

@@ -87,6 +87,7 @@ export const bringUp: Clauses = {
 
   async "a configured node describes its hardware"({ talos, c1: { address, installDisk } }) {
     expect(await talos.platform(address)).toBe("metal");
+    expect((await talos.kernelBoot(address)).commandLine).toContain("talos.platform=metal");
     expect(await talos.usesSecureBoot(address)).toBe(false);
     expect(await talos.addresses(address, "configured")).toContainEqual(
       expect.stringContaining(`${address}/`),

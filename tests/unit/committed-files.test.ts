@@ -3,7 +3,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { extensionWarnings, parseSchematic } from "../../lib/config/machines/schematic.ts";
+import { factoryWarnings } from "../../lib/config/machines/factory-catalog.ts";
+import { parseSchematic } from "../../lib/config/machines/schematic.ts";
 import { privateSecretsIn } from "../../lib/config/secrets/warnings.ts";
 import { snapshotsIn } from "../../lib/rollout/snapshot-store.ts";
 import { assertNotCommitted, listFiles } from "../../lib/util/git.ts";
@@ -51,7 +52,7 @@ test("a committed list of extensions is not used", async () => {
   const { root } = projectWithCommitted(".factory/127.0.0.1-1-v1.14.1.json");
   const text = "customization: { systemExtensions: { officialExtensions: [siderolabs/a] } }";
   const settings = { imageFactoryUrl: "http://127.0.0.1:1", talosVersion: "v1.14.1" };
-  const warnings = await extensionWarnings(root, settings, [parseSchematic("s.yaml", text)]);
+  const warnings = await factoryWarnings(root, settings, [parseSchematic("s.yaml", text)]);
   expect(warnings.join()).toContain("git tracks");
 });
 

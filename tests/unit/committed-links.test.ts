@@ -11,7 +11,8 @@ import { reportPlan } from "../../components/program/report.ts";
 import { kubeconfigFor } from "../../lib/clients/credentials.ts";
 import { describeProcess, type ProcessInfo } from "../../lib/clients/pulumi-process.ts";
 import { prepareBackupDir } from "../../lib/config/backup-dir.ts";
-import { extensionWarnings, parseSchematic } from "../../lib/config/machines/schematic.ts";
+import { factoryWarnings } from "../../lib/config/machines/factory-catalog.ts";
+import { parseSchematic } from "../../lib/config/machines/schematic.ts";
 import { removeAbandonedPreviews, writePreviewFile } from "../../lib/operations/preview-file.ts";
 import { writeChartIndex } from "../../lib/releases/chart-index.ts";
 import {
@@ -65,7 +66,7 @@ async function listExtensions(root: string): Promise<void> {
   });
   const text = "customization: { systemExtensions: { officialExtensions: [siderolabs/a] } }";
   const settings = { imageFactoryUrl: "http://127.0.0.1:1", talosVersion: "v1.14.1" };
-  await extensionWarnings(root, settings, [parseSchematic("s.yaml", text)]);
+  await factoryWarnings(root, settings, [parseSchematic("s.yaml", text)]);
 }
 
 function importStack(root: string): void {

@@ -29,6 +29,14 @@ export interface SystemState extends MachineConfigs {
   readonly reportedSchematic?: string;
 }
 
+/** How a node's kernel was started. */
+export interface KernelBoot {
+  /** The content of /proc/cmdline. It may hold secrets, such as a token in a URL. */
+  readonly commandLine: string;
+  /** True with systemd-boot. False with GRUB, and for a kernel that was loaded from the network. */
+  readonly bootedWithUki: boolean;
+}
+
 /** The result of a TLS handshake. `trusted` means that the cluster's CA issued the certificate. */
 export type Probe = "trusted" | "untrusted" | "unreachable";
 
@@ -260,6 +268,10 @@ export interface TalosQueries {
   /** The running Talos platform, such as `metal` or `nocloud`. */
   platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;
+  architecture(address: string, state: "configured" | "maintenance"): Promise<"amd64" | "arm64">;
+  kernelBoot(address: string): Promise<KernelBoot>;
+  /** The YAML of the running image's schematic. Empty if the image does not include it. */
+  runningSchematic(address: string): Promise<string>;
   /**
    * Reports an installation that has not finished, with its error if it is failing. Undefined once
    * Talos is installed, and before Talos 1.14, which does not report it.

@@ -355,6 +355,10 @@ export function required<T>(value: T | undefined, what: string): T {
   return value;
 }
 
+/** Returns the schematic's YAML, which Image Factory stores in a virtual extension. */
+export const schematicTextIn = (extensions: readonly Resource<ExtensionSpec>[]) =>
+  extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.extraInfo;
+
 /** Returns a node's CPU architecture from the output of `talosctl version`. */
 export const parseServerArch = (output: string) =>
   /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(output) ? "arm64" : "amd64";

@@ -41,6 +41,7 @@ import {
   describePhysicalDisks,
   type ExtensionSpec,
   type Link,
+  parseServerArch,
   perNode,
   readDiskContents,
   readEtcdMembers,
@@ -57,6 +58,7 @@ import {
   required,
   type SystemInformation,
   schematicIn,
+  schematicTextIn,
   selectLog,
   selectResources,
   selectRows,
@@ -183,8 +185,7 @@ export class Talosctl implements TalosClient {
     return perNode(addresses, (forNode) => ({
       ...configsIn(forNode(configs)),
       schematicId: schematicIn(forNode(extensions)),
-      reportedSchematic: forNode(extensions).find(({ spec }) => spec.metadata.name === "schematic")
-        ?.spec.metadata.extraInfo,
+      reportedSchematic: schematicTextIn(forNode(extensions)),
       talosVersion: required(forNode(versions)[0], "Talos version").version,
     }));
   }
@@ -263,6 +264,32 @@ export class Talosctl implements TalosClient {
     type Spec = { secureBoot?: boolean; pcrSigningKeyFingerprint?: string };
     const [state] = await this.get<Spec>(address, "securitystate");
     return Boolean(state?.spec.secureBoot || state?.spec.pcrSigningKeyFingerprint);
+  }
+
+  async architecture(address: string, state: "configured" | "maintenance") {
+    const output =
+      state === "configured"
+        ? await this.call(address, argv`version`)
+        : await this.maintenance(address, argv`version`);
+    return parseServerArch(output);
+  }
+
+  async kernelBoot(address: string) {
+    const [[kernel], [security]] = await Promise.all([
+      this.get<{ cmdline?: string }>(address, "cmdline").catch(ifAbsent(/not registered/, [])),
+      this.get<{ bootedWithUKI?: boolean }>(address, "securitystate"),
+    ]);
+    // Talos has the resource since v1.11.
+    const commandLine =
+      kernel?.spec.cmdline ?? (await this.call(address, argv`read /proc/cmdline`));
+    return {
+      commandLine: required(commandLine.trim(), "kernel command line"),
+      bootedWithUki: security?.spec.bootedWithUKI === true,
+    };
+  }
+
+  async runningSchematic(address: string) {
+    return schematicTextIn(await this.get<ExtensionSpec>(address, "extensions")) ?? "";
   }
 
   async pendingInstallation(address: string) {

@@ -3,6 +3,12 @@
 import { dirname } from "node:path/posix";
 import { isDeepStrictEqual } from "node:util";
 import { diskSelectorIn } from "../../machine-config/install-disk.ts";
+import {
+  grubEdit,
+  grubGuide,
+  grubIgnoresSchematic,
+  schematicArgumentsOf,
+} from "../../machine-config/kernel-arguments.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
@@ -101,9 +107,11 @@ export function contradictionWarnings(
           `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
           `${kubernetesVersion}. pulumi up refuses that. Use <kubernetesVersion> as the image's tag`,
       );
-    const modules = describeMissingModules(config, schematics.get(hostname) as DeclaredSchematic);
+    const schematic = schematics.get(hostname) as DeclaredSchematic;
+    const modules = describeMissingModules(config, schematic);
+    const kernel = describeIgnoredArguments({ ...cluster, ...node }, config, schematic);
     const overrides = describeOverrides(cluster, node, config);
-    return [...new Set([...pins, ...modules, ...overrides])].map((detail) => ({
+    return [...new Set([...pins, ...modules, ...kernel, ...overrides])].map((detail) => ({
       hostname,
       detail,
     }));
@@ -141,4 +149,21 @@ function describeMissingModules(config: string, { file, text }: DeclaredSchemati
       "Add the extension, or remove the module"
     );
   });
+}
+
+/** Describes the kernel arguments that a node may not get. A SecureBoot node never has GRUB. */
+function* describeIgnoredArguments(
+  { secureBoot }: Pick<Cluster, "secureBoot">,
+  config: string,
+  { file, text }: DeclaredSchematic,
+) {
+  const steps =
+    `In a run without an upgrade, ${grubEdit}. Then upgrade, with the arguments in the ` +
+    `schematic. See ${grubGuide}`;
+  if (readSetting(documentsIn(config), "kernelArguments")) {
+    yield `${pathOf("kernelArguments", "legacy")} has no effect on a running node, and is lost ` +
+      `when Talos is upgraded. ${steps}`;
+  } else if (!secureBoot && grubIgnoresSchematic(config) && schematicArgumentsOf(text).length > 0) {
+    yield `a node that boots with GRUB ignores the kernel arguments in ${file}. ${steps}`;
+  }
 }

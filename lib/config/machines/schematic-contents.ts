@@ -33,6 +33,10 @@ function withoutSecretValue(argument: string): string {
   return isPlain && !seemsToContainSecret(argument) ? argument : `${name}=${redacted}`;
 }
 
+/** Returns a kernel argument in a form that can be printed. */
+export const showArgument = (argument: string) =>
+  truncate(withoutSecretValue(argument), maxNameLength);
+
 function entriesOf(text: string): Entry[] {
   const content = parse(text);
   const customization = valueAt(content, "customization");

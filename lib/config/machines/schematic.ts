@@ -1,12 +1,8 @@
 /** Reads Image Factory schematics, and computes their IDs and image names offline. */
-import { join } from "node:path";
 import { Document, parse, visit } from "yaml";
 import { z } from "zod";
-import { httpFetch } from "../../clients/net/http.ts";
-import { ConfigError, didYouMean, ErrorCollector, parseWith } from "../../util/config-error.ts";
-import { writeAtomically } from "../../util/files.ts";
-import { assertNotCommitted } from "../../util/git.ts";
-import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
+import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
+import { readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { isMapping, sortKeys } from "../../util/values.ts";
 import { parseYaml } from "../../util/yaml.ts";
@@ -16,6 +12,9 @@ import { isEncrypted, locationOf } from "../secrets/references.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
+  owner: z
+    .never({ error: "is for an Image Factory with a login, which phoebe does not support" })
+    .optional(),
   overlay: z
     .strictObject({
       image: z.string().min(1),
@@ -150,56 +149,6 @@ export function parseSchematic(file: string, text: string): DeclaredSchematic {
     file,
     extensions: systemExtensions?.officialExtensions ?? [],
   };
-}
-
-type FactorySettings = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cacheDir">;
-
-/** Warns of unknown extensions, which Image Factory reports only when an image is pulled. */
-export async function extensionWarnings(
-  root: string,
-  settings: FactorySettings,
-  schematics: Iterable<DeclaredSchematic>,
-): Promise<string[]> {
-  const used = [...schematics].flatMap(({ file, extensions }) =>
-    extensions.map((name) => ({ file, name })),
-  );
-  if (used.length === 0) return [];
-
-  try {
-    const known = await listOfficialExtensions(root, settings);
-    const unknown = used.filter(({ name }) => !known.includes(name));
-    return unknown.map(
-      ({ file, name }) =>
-        `${file}: Image Factory lists no extension ${name} for Talos ${settings.talosVersion}` +
-        didYouMean(name, known),
-    );
-  } catch (error) {
-    return [`Cannot check the system extensions with Image Factory: ${(error as Error).message}`];
-  }
-}
-
-/**
- * Lists the system extensions that Image Factory offers for a Talos version. The result is cached
- * on disk, because a released version's list does not change.
- */
-async function listOfficialExtensions(
-  root: string,
-  { imageFactoryUrl, talosVersion, cacheDir = "" }: FactorySettings,
-): Promise<string[]> {
-  const host = new URL(imageFactoryUrl).host.replace(":", "-");
-  const cacheFile = join(root, cacheDir, ".factory", `${host}-${talosVersion}.json`);
-  if (exists(cacheFile)) {
-    assertNotCommitted(root, cacheFile);
-    const cached = parseYaml(cacheFile, readExternalFile(cacheFile).toString(), { secret: true });
-    return parseWith(z.array(z.string()), cached, cacheFile, { secret: true });
-  }
-
-  const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
-  const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });
-  if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
-  const names = ((await response.json()) as { name: string }[]).map(({ name }) => name);
-  writeAtomically(cacheFile, JSON.stringify(names));
-  return names;
 }
 
 /** Reproduces Go's YAML encoder byte for byte, because the ID is a digest of its output. */

@@ -14,6 +14,7 @@ const effectNotes = {
   now: "",
   version: "",
   "next-install": " (no effect until Talos is reinstalled)",
+  "next-talos-upgrade": " (no effect until Talos is upgraded)",
   "next-kubernetes-upgrade":
     " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
 };

@@ -1,5 +1,6 @@
 /** Compares faults (conditions that are not True) with earlier faults, and with the allow list. */
 
+import { overrideFor } from "../../config/checks.ts";
 import { isAllowed } from "../../config/overrides.ts";
 import type { Severities } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
@@ -40,6 +41,8 @@ export const worseThan = <T extends Condition>(known: Severities, conditions: re
  * `deployment/media/plex=1` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED=32`.
  */
 export function nameOfFault({ subject: { kind, name, part }, type, count }: KnownFault): string {
+  // The plan asks for the same consent, which must not be needed twice.
+  if (type === "KernelArgumentSet") return overrideFor("kernel-arguments", name);
   const path = {
     node: ["node", name, part ?? type],
     "etcd member": ["control-plane", "etcd", name],

@@ -90,6 +90,8 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   (type === "ControllerHealthy" && subject.part !== "k8s.RenderConfigsStaticPodController") ||
   // One schematic serves all nodes, and only some of them may configure an extension.
   reason === "Unconfigured" ||
+  // An adopted node may have lacked the argument for years.
+  type === "KernelArgumentSet" ||
   (type === "PodStarts" && reason === "Refused") ||
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");
 

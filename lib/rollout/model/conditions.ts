@@ -25,6 +25,7 @@
  * | KubeletCurrent     | the kubelet has the config's version                                 |
  * | OsSettingEffective | a volume, kernel module or sysctl took effect                        |
  * | HardwarePresent    | a disk or a resource is back after a reboot                          |
+ * | KernelArgumentSet  | it has booted with a kernel argument of its schematic                |
  * | NodeIpKept         | its Node has the InternalIP that it had before                       |
  * | EtcdLinkOpen       | etcd's members can connect to each other                             |
  * | ConfigActive       | the expected config is the active one                                |
@@ -107,6 +108,7 @@ export type ConditionType =
   | "StaticPodReady"
   | "NodeReady"
   | "HardwarePresent"
+  | "KernelArgumentSet"
   | "NodeIpKept"
   | "OsSettingEffective"
   | "KubeletCurrent"

@@ -18,7 +18,12 @@ export interface ShownChange {
   readonly before?: string;
   readonly after?: string;
   /** When the change takes effect. `version` marks an image reference that follows an upgrade. */
-  readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
+  readonly effect:
+    | "now"
+    | "version"
+    | "next-install"
+    | "next-talos-upgrade"
+    | "next-kubernetes-upgrade";
   /** Set for an installer image of which only the version or the schematic changes. */
   readonly keepsSource?: true;
 }

@@ -165,6 +165,7 @@ function keepsInstallerSource(change: SettingChange): boolean {
 
 /** When a change takes effect. `version` is the installer image, which only follows an upgrade. */
 function effectOf(change: SettingChange): ShownChange["effect"] {
+  if (isWithin(change.path, "grubUsesImageArguments")) return "next-talos-upgrade";
   if (isForInstallation(change))
     return isWithin(change.path, "installerImage") ? "version" : "next-install";
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";

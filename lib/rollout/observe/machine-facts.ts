@@ -4,6 +4,7 @@
  */
 
 import type { MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
+import { overlayIn } from "../../machine-config/image-traits.ts";
 import { selectDisks } from "../../machine-config/install-disk.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
@@ -11,6 +12,7 @@ import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import { volumeLayoutIn } from "../../machine-config/volume-layout.ts";
 import type { ReadContext } from "../model/context.ts";
+import type { NodeSpec } from "../model/declared.ts";
 import type { InstallDisks } from "./install-disk.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
@@ -22,6 +24,8 @@ export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses
 
 /** A machine's facts, compared with its config. */
 export interface ObservedFacts extends MachineFacts, ObservedNetwork {
+  /** Set only if the declared image has an overlay. */
+  readonly architecture?: string;
   /** The paths of the disks that each volume selects, by its ID. Absent if that is unknown. */
   readonly volumeDisks: ReadonlyMap<string, readonly string[]>;
 }
@@ -34,10 +38,13 @@ export const systemDiskOf = (disks: InstallDisks | undefined) =>
 export async function readMachineFacts(
   { talos }: ReadContext,
   address: string,
-  config: string,
+  { machineConfig: config, schematic }: Pick<NodeSpec, "machineConfig" | "schematic">,
   disks: InstallDisks | undefined,
 ): Promise<ObservedFacts> {
   const facts = await talos.machineFacts(address);
+  const architecture = overlayIn(schematic)
+    ? await talos.architecture(address, "maintenance")
+    : undefined;
   const systemDisk = systemDiskOf(disks);
   const writable = disks?.all.filter(({ readonly }) => !readonly) ?? [];
   const { ephemeral, others } = volumeLayoutIn(config);
@@ -50,7 +57,7 @@ export async function readMachineFacts(
         selected.map(({ dev_path }) => dev_path),
       );
   }
-  return { ...facts, linkUses: await findLinkUses(config, facts.links), volumeDisks };
+  return { ...facts, architecture, linkUses: await findLinkUses(config, facts.links), volumeDisks };
 }
 
 /**

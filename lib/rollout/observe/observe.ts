@@ -5,7 +5,8 @@
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
+import type { HardwareIds, KernelBoot, Probe, SystemState } from "../../clients/talos/api.ts";
+import { overlayIn } from "../../machine-config/image-traits.ts";
 import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
 import type { EtcdData } from "../../machine-config/way-back.ts";
 import { hostOf } from "../../util/address.ts";
@@ -53,6 +54,10 @@ interface NodeDetails {
   readonly secureBoot?: boolean;
   /** Set only if the node needs another image. */
   readonly platform?: string;
+  /** Set only if the node needs another image. */
+  readonly kernelBoot?: KernelBoot;
+  /** Set only if the node needs another image, and that image has an overlay. */
+  readonly architecture?: string;
   /** Set only if `mayDowngradeEtcd`. */
   readonly etcdData?: EtcdData;
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
@@ -126,6 +131,7 @@ export type NodeToObserve = NodeRef &
   Partial<NodeImage> & {
     readonly machineConfig?: string;
     readonly installDisk?: string;
+    readonly schematic?: string;
     /** Read its details even if it runs what is declared. */
     readonly inDetail?: boolean;
   };
@@ -352,7 +358,7 @@ async function addHardware(
  */
 async function addDisks(
   context: ReadContext,
-  { address, machineConfig, installDisk }: NodeToObserve,
+  { address, machineConfig, installDisk, schematic = "" }: NodeToObserve,
   found: MaintenanceNode,
 ): Promise<ObservedNode> {
   if (!machineConfig || !installDisk) return found;
@@ -362,7 +368,7 @@ async function addDisks(
   if (disks instanceof RetryableError)
     return unreachable(`its disks cannot be read: ${disks.message}`);
   const facts = await attempt(
-    readMachineFacts(context, found.address ?? address, machineConfig, disks),
+    readMachineFacts(context, found.address ?? address, { machineConfig, schematic }, disks),
   );
   return facts instanceof RetryableError
     ? unreachable(`its hardware cannot be read: ${facts.message}`)
@@ -508,12 +514,17 @@ async function readInstallation(
 }
 
 /** The properties of a node's image that an upgrade has to keep. */
-async function readImageVariant({ talos }: ReadContext, { address }: NodeRef) {
-  const [secureBoot, platform] = await Promise.all([
+async function readImageVariant(
+  { talos }: ReadContext,
+  { address, schematic = "" }: NodeToObserve,
+) {
+  const [secureBoot, platform, kernelBoot, architecture] = await Promise.all([
     talos.usesSecureBoot(address),
     talos.platform(address),
+    talos.kernelBoot(address),
+    overlayIn(schematic) ? talos.architecture(address, "configured") : undefined,
   ]);
-  return { secureBoot, platform };
+  return { secureBoot, platform, kernelBoot, architecture };
 }
 
 async function askIfJoined(

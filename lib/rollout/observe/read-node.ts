@@ -29,6 +29,7 @@ import { canNodesBeReady } from "./cni.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { controllerConditions, keepsFailing } from "./controllers.ts";
 import { etcdLinkConditions, readEtcdLinks } from "./etcd-links.ts";
+import { readKernelArgumentConditions } from "./kernel-arguments.ts";
 import {
   anyApiServer,
   getNode,
@@ -217,6 +218,7 @@ async function readInDepth(
   const [conditions, ...others] = await Promise.all([
     readOsSettingConditions(context, node, active),
     kubeNode && before?.bootId !== bootId ? compareHardware(context, node, kubeNode, before) : [],
+    before?.bootId !== bootId ? readKernelArgumentConditions(context, node) : [],
     isServing ? checkControlPlane(context, context.kubernetes(address), node) : [],
     isServing ? compareEtcdLinks(context, node, { before, isResumed }) : [],
   ]);

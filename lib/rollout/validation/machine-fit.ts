@@ -29,6 +29,7 @@ import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
 import type { ConfiguredNode, ObservedNode } from "../observe/observe.ts";
 import { edit, repair } from "../stop/remedy.ts";
+import { checkOverlay } from "./image-fit.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
 import { checkAddresses, checkLinks } from "./network-fit.ts";
@@ -69,6 +70,7 @@ function checkInstallation(
     // actions/install.ts deals with an older Talos on the disk.
     ...(disks?.talosOn ? [] : checkBootedVersion(node, facts, isoUrls?.[node.hostname])),
     ...checkPlatform(node, facts),
+    ...checkOverlay(node, facts),
     ...checkBoot(node, facts, disks),
     ...checkMemory(node, facts),
   ];
@@ -219,14 +221,6 @@ function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): 
     findings.push(refusal("install-secure-boot", message, edit("Set secureBoot: true.")));
   }
 
-  const overlay = imageTraitsOf(facts.platform, facts.schematic).find(isOverlay);
-  if (overlay && node.imageTraits && !node.imageTraits.some(isOverlay)) {
-    const message = `it has booted with the ${overlay}, which is not in its schematic`;
-    findings.push(
-      warning(message, edit("Add the overlay to the schematic, or the board may not start again.")),
-    );
-  }
-
   const usesTpm = [...volumeKeysIn(documentsIn(node.machineConfig)).values()]
     .flat()
     .some((key) => valueAt(key, "tpm"));
@@ -238,8 +232,6 @@ function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): 
   }
   return findings;
 }
-
-const isOverlay = (trait: string) => trait.startsWith("overlay ");
 
 /** @see pkg/minimal in Talos */
 function checkMemory(node: NodeSpec, { memoryMebibytes }: ObservedFacts): Finding[] {

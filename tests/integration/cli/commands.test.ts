@@ -154,3 +154,10 @@ describe("an encryption key that a patch has in plain text", () => {
     expect((await projectIgnoring("").run("render")).stdout).toContain(secret);
   });
 });
+
+test("import refuses a factory with a login, and does not print its password", async () => {
+  const url = "https://ada:hunter2@127.0.0.1:1";
+  const { stdout, stderr } = await cliProject().run("import", "c1.yaml", "--image-factory", url);
+  expect(stderr).toContain("with a login");
+  expect(stdout + stderr).not.toContain("hunter2");
+});

@@ -52,6 +52,15 @@ test.each([
   expect(JSON.parse(stdout)).toMatchObject({ valid, stacks: [{ valid, rebuild: { verdict } }] });
 });
 
+test("only --rebuild asks Image Factory about the schematic", async () => {
+  const { run } = cliProject({
+    "Pulumi.home.yaml": stackFile({ ...mirrored, apps: [], imageFactoryUrl: "http://127.0.0.1:1" }),
+    "schematic.yaml": "overlay: { image: siderolabs/sbc-raspberrypi, name: rpi_4 }",
+  });
+  expect((await run("validate")).stdout).not.toContain("Image Factory");
+  expect((await run("validate", "--rebuild")).stdout).toContain("Cannot check the overlays");
+});
+
 test("only --secrets reads the secrets, and a secret that cannot be read is an error", async () => {
   const { run } = cliProject({ "talsecret.yaml": secretsFile });
   expect((await run("validate")).exitCode).toBe(0);

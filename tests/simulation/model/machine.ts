@@ -3,11 +3,13 @@
 import type { Image as ContainerImage, NetworkLink } from "../../../lib/clients/talos/api.ts";
 import { subnetContains } from "../../../lib/util/address.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
+import { isOlder } from "../../../lib/util/versions.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
+import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
 export type Stage =
@@ -99,6 +101,12 @@ export class Machine {
   image: Image;
   /** The Talos image on the disk. */
   installed: Image | undefined;
+  architecture: "amd64" | "arm64" = "amd64";
+  bootloader: "grub" | "sd-boot" = "grub";
+  /** The arguments of the running kernel, besides Talos's defaults. */
+  kernelArguments: string[] = [];
+  /** The arguments in GRUB's config, if they are not those of the installed image. */
+  grubArguments: string[] | undefined;
   /** Counts the upgrades that were installed. */
   installations = 0;
   /** The disk that `installed` is on. Talos stays there, whichever disk a config names. */
@@ -419,6 +427,7 @@ export class Machine {
       if (this.isDataDiskFirst) this.#destroy(["u-media"]);
       this.isDataDiskFirst = false;
       this.installed = parseInstaller(this.active?.machine.install.image);
+      this.grubArguments = grubArgumentsFor(this.active, this.kernelArguments, true);
       this.reboot();
     });
   }
@@ -426,7 +435,10 @@ export class Machine {
   /** Writes an upgrade to the disk, for the next boot. */
   install(image: Image): void {
     this.installations++;
-    if (!this.#cluster.strikes("upgradeFallsBack", this)) this.installed = image;
+    if (this.#cluster.strikes("upgradeFallsBack", this)) return;
+    this.installed = image;
+    const usesOldApi = isOlder(this.image.talosVersion, "v1.13.0");
+    this.grubArguments = grubArgumentsFor(this.active, this.kernelArguments, usesOldApi);
   }
 
   apply(config: MachineConfig, mode: "no-reboot" | "staged"): void {
@@ -520,6 +532,8 @@ export class Machine {
     this.boots++;
     this.bootedAt = this.#cluster.scheduler.now;
     this.image = this.installed ?? this.image;
+    const fromGrub = this.installed && this.bootloader === "grub" ? this.grubArguments : undefined;
+    this.kernelArguments = fromGrub ?? imageArgumentsOf(this.image.schematicId);
     this.active = this.persisted;
     this.bootConfig = this.persisted;
     this.reportsPersisted = false;

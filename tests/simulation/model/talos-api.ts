@@ -23,6 +23,7 @@ import {
 } from "./machine-config.ts";
 import { isOlder, type Oracle } from "./oracle.ts";
 import { noAnswer, type Process } from "./process.ts";
+import { schematicTextOf } from "./schematics.ts";
 import * as status from "./talos-status.ts";
 
 const untrusted = new ClientError("untrusted", "tls: certificate signed by unknown authority");
@@ -106,6 +107,7 @@ class FakeTalosQueries implements TalosQueries {
   systemStates(addresses: readonly string[]) {
     return this.#queryAll("systemStates", addresses, (machine) => ({
       ...machine.image,
+      reportedSchematic: schematicTextOf(machine.image.schematicId),
       ...status.configsOf(machine),
     }));
   }
@@ -154,6 +156,23 @@ class FakeTalosQueries implements TalosQueries {
 
   usesSecureBoot(address: string) {
     return this.query("usesSecureBoot", address, () => false);
+  }
+
+  architecture(address: string, state: "configured" | "maintenance") {
+    return this.#queryIn(state, "architecture", address, ({ architecture }) => architecture);
+  }
+
+  kernelBoot(address: string) {
+    return this.query("kernelBoot", address, ({ kernelArguments, bootloader }) => ({
+      commandLine: ["talos.platform=metal slab_nomerge pti=on", ...kernelArguments].join(" "),
+      bootedWithUki: bootloader === "sd-boot",
+    }));
+  }
+
+  runningSchematic(address: string) {
+    return this.query("runningSchematic", address, ({ image }) =>
+      schematicTextOf(image.schematicId),
+    );
   }
 
   pendingInstallation(address: string) {

@@ -14,6 +14,7 @@ import {
 import { installerOf } from "../model/machine.ts";
 import { baseConfig, type Patch, patchConfig } from "../model/machine-config.ts";
 import type { SimulatedRelease } from "../model/releases.ts";
+import { schematicTextOf } from "../model/schematics.ts";
 
 /** A node's entry in the stack file. */
 export interface StackNode {
@@ -43,6 +44,8 @@ export class Stack {
   talosVersion = "v1.14.1";
   kubernetesVersion = "v1.35.1";
   schematicId = "plain";
+  /** Replaces the host and the repository of the installer image. */
+  installerSource?: string;
   allow: readonly string[] = [];
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
@@ -123,7 +126,10 @@ export class Stack {
   #specOf({ patches, hostname, address, role, paused, generation }: StackNode): NodeSpec {
     const { schematicId } = this;
     const talosVersion = this.node(hostname).talosVersion ?? this.talosVersion;
-    const installerImage = installerOf({ talosVersion, schematicId });
+    const installerImage = installerOf({ talosVersion, schematicId }).replace(
+      /.*(?=\/)/,
+      (source) => this.installerSource ?? source,
+    );
     const base = baseConfig(hostname, role, installerImage, this.kubernetesVersion);
     const machineConfig = patches.reduce<typeof base>(patchConfig, base).text;
     return {
@@ -139,10 +145,7 @@ export class Stack {
       talosVersion,
       schematicId,
       installerImage,
-      schematic:
-        schematicId === "plain"
-          ? ""
-          : `customization: { systemExtensions: { officialExtensions: [${schematicId}] } }`,
+      schematic: schematicTextOf(schematicId),
       imageTraits: ["platform metal"],
       machineConfig,
       kexec: this.node(hostname).kexec ?? false,

@@ -190,7 +190,7 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
     readStack(project(files), "Pulumi.home.yaml", { ...defaultSettings, talosContract });
   expect((await read("v1.11")).warnings).toEqual([
     expect.stringMatching(
-      /^machine.install.extraKernelArgs of c1, w1: .* is lost when Talos is upgraded/,
+      /^c1, w1: machine.install.extraKernelArgs .* is lost .* In a run without an upgrade/,
     ),
   ]);
   await expect(read("v1.13")).rejects.toThrow("customization.extraKernelArgs in the schematic");
@@ -199,6 +199,28 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
     "machine: { install: { extraKernelArgs: [quiet], grubUseUKICmdline: false } }";
   expect((await read("v1.13")).warnings).toEqual([expect.stringContaining("in the schematic")]);
 });
+
+test.each([
+  ["iommu=pt", { talosContract: "v1.11" }, /^c1, w1: .*GRUB ignores .* in schematic.yaml/],
+  ["iommu=pt", { talosContract: "v1.11", secureBoot: true }, /^$/],
+  ["iommu=pt", { talosContract: "v1.12" }, /^$/],
+  ["iommu=pt", { talosContract: "v1.14" }, /^$/],
+  ["log={{ ENV.SERVER }}", {}, /^schematic.yaml.*the text \{\{ ENV.SERVER }}/],
+  [`ip=\${IP}`, {}, /substitutes no variables/],
+  [`talos.config=http://boot/?u=\${uuid}`, {}, /^$/],
+])(
+  "the schematic's argument %s, with %j, gets warnings that match %s",
+  async (argument, settings, expected) => {
+    const root = project({
+      "schematic.yaml": `customization: { extraKernelArgs: ["${argument}"] }`,
+    });
+    const { warnings } = await readStack(root, "Pulumi.home.yaml", {
+      ...defaultSettings,
+      ...settings,
+    });
+    expect(warnings.join()).toMatch(expected);
+  },
+);
 
 test("a stack warns of a variable that only talhelper would substitute", async () => {
   const root = project({

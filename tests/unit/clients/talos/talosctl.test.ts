@@ -251,6 +251,16 @@ describe("parsing output", () => {
   });
 });
 
+test("the kernel's command line comes from its resource, or else from its file", async () => {
+  mockTalosctl({
+    "get cmdline": resources({ cmdline: { cmdline: "quiet" } }),
+    "get securitystate": resources({ securitystate: { bootedWithUKI: true } }),
+  });
+  expect(await talos.kernelBoot(c1)).toEqual({ commandLine: "quiet", bootedWithUki: true });
+  mockTalosctl({ "read /proc/cmdline": "pti=on\n" });
+  expect(await talos.kernelBoot(c1)).toEqual({ commandLine: "pti=on", bootedWithUki: false });
+});
+
 test("without metadata, the platform comes from kernel arguments, and has no default", async () => {
   mockTalosctl({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });
   expect(await talos.platform(c1)).toBe("nocloud");

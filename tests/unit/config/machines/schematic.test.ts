@@ -87,3 +87,18 @@ describe("a node's architecture", () => {
     expect(() => isoFor(pi, "amd64")).toThrow(/nodes\[0\]\.arch.*schematic.yaml has an overlay/s);
   });
 });
+
+describe("a factory with a login is unsupported", () => {
+  test.each([
+    "https://ada:hunter2@f.example",
+    'https://ada:a/"@hunter2@f.example/',
+    "ada:hunter2@f",
+  ])("and the password in %s is not printed", (imageFactoryUrl) => {
+    const read = () => parseCluster({ ...defaultSettings, imageFactoryUrl });
+    expect(read).toThrow(/ada:\(redacted\)@f.*needs a login/);
+  });
+
+  test("and so is the owner that it adds to a schematic", () => {
+    expect(() => parseSchematic("s.yaml", "owner: ada")).toThrow("with a login");
+  });
+});

@@ -1,0 +1,95 @@
+/** Talos's rules for which kernel arguments a node boots with. */
+import { docLink } from "../util/paths.ts";
+import { stringsIn, valueAt } from "../util/values.ts";
+import { schematicStringsAt } from "./image-traits.ts";
+import { pathOf } from "./lookup.ts";
+import { documentsIn } from "./parse.ts";
+import { readSetting } from "./read.ts";
+
+/** Returns the part of an argument before its `=`. */
+const argumentNameOf = (argument: string) => argument.replace(/=.*/, "");
+
+/**
+ * Splits a command line into arguments that can be compared. Talos writes `name=` as `name`, and
+ * GRUB removes or escapes quotes and backslashes.
+ */
+export const splitArguments = (commandLine: string) =>
+  commandLine
+    .replace(/["'\\]/g, "")
+    .split(/\s+/)
+    .map((argument) => argument.replace(/^([^=]*)=$/, "$1"))
+    .filter(Boolean);
+
+/**
+ * Lists the arguments that a list of extra arguments is certain to add. An entry may hold several
+ * arguments. `-name` is no argument, but removes the earlier arguments of that name.
+ *
+ * @see AppendAll in https://github.com/siderolabs/go-procfs/blob/v0.1.2/procfs/cmdline.go
+ */
+function argumentsAddedBy(entries: readonly string[]): string[] {
+  const all = splitArguments(entries.join(" "));
+  const names = all.map(argumentNameOf);
+  // Talos handles all arguments of one name at the position of the first.
+  const isAdded = (name: string) =>
+    !name.startsWith("-") && names.indexOf(`-${name}`) < names.indexOf(name);
+  return [...new Set(all.filter((argument) => isAdded(argumentNameOf(argument))))];
+}
+
+/** Lists the arguments that a schematic, given as YAML, adds. Their values may be secret. */
+export const schematicArgumentsOf = (schematic: string) =>
+  argumentsAddedBy(schematicStringsAt(schematic, "customization", "extraKernelArgs"));
+
+/** Lists the arguments that a config adds at the installation. An upgrade does not read them. */
+export const configArgumentsOf = (config: string) =>
+  argumentsAddedBy(stringsIn(readSetting(documentsIn(config), "kernelArguments")));
+
+/** Selects the `wanted` arguments that are not in a command line. */
+export function missingFrom(commandLine: string, wanted: readonly string[]): string[] {
+  const present = splitArguments(commandLine);
+  return wanted.filter((argument) => !present.includes(argument));
+}
+
+/**
+ * Whether the installer, given this config, builds GRUB's command line itself, without the
+ * schematic's arguments. systemd-boot always uses the image's command line.
+ *
+ * No other setting changes the result of an upgrade. The installer also reads `legacyBIOSSupport`,
+ * but needs that only for a new partition table.
+ *
+ * @see https://github.com/siderolabs/talos/blob/v1.14.1/cmd/installer/cmd/installer/install.go
+ */
+export function grubIgnoresSchematic(config: string): boolean {
+  const documents = documentsIn(config);
+  const hasLegacyForm = valueAt(documents.get(""), ...pathOf("install", "legacy").split("."));
+  return Boolean(hasLegacyForm) && readSetting(documents, "grubUsesImageArguments") !== true;
+}
+
+/**
+ * What the installer may put into a command line that it builds itself. A name without a value
+ * stands for any value.
+ *
+ * @see buildInstallerArgs in Talos's internal/app/lifecycle
+ * @see DefaultArgs in Talos's pkg/machinery/kernel
+ */
+const installerArguments = [
+  // Copied from the running command line.
+  "talos.config siderolink.api talos.events.sink talos.logging.kernel em.events_url net.ifnames",
+  "talos.auditd.disabled talos.dashboard.disabled module.sig_enforce",
+  // From the platform, or from a board's overlay.
+  "talos.platform console earlyprintk sysctl.kernel.kexec_load_disabled",
+  // Talos's defaults.
+  "init_on_alloc=1 slab_nomerge pti=on consoleblank=0 nvme_core.io_timeout=4294967295",
+  "printk.devkmsg=on selinux=1 proc_mem.force_override=never",
+].flatMap((line) => line.split(" "));
+
+/** Whether an argument that a node has may outlast an upgrade in which `grubIgnoresSchematic`. */
+export const mayOutlastUpgrade = (argument: string) =>
+  installerArguments.includes(argument) || installerArguments.includes(argumentNameOf(argument));
+
+/** The edit that makes GRUB use the schematic's arguments from the next upgrade on. */
+export const grubEdit =
+  `set ${pathOf("grubUsesImageArguments", "legacy")} to true in a patch, and remove any ` +
+  pathOf("kernelArguments", "legacy");
+
+/** The guide with all the steps. */
+export const grubGuide = docLink("guides/edit-the-machine-config.md#kernel-arguments-and-grub");

@@ -1,0 +1,43 @@
+/** The schematics behind the simulation's IDs, and the kernel command lines that they lead to. */
+
+import type { Json, MachineConfig } from "./machine-config.ts";
+
+const withArguments = (...extraKernelArgs: string[]) => ({ customization: { extraKernelArgs } });
+
+/** By ID. `plain` is the empty schematic, and any other ID has one extension of that name. */
+const schematics: Record<string, Json> = {
+  iommu: withArguments("iommu=pt"),
+  iommuTwice: withArguments("iommu=pt", "iommu=pt"),
+  iommuOff: withArguments("iommu=off"),
+  oldLinkNames: withArguments("net.ifnames=0"),
+  token: withArguments("agent.url=https://example.org/?token=Hunter2"),
+  board: { overlay: { image: "siderolabs/sbc-raspberrypi", name: "rpi_generic" } },
+};
+
+/** Returns a schematic's YAML. */
+export function schematicTextOf(id: string): string {
+  if (id === "plain") return "";
+  if (schematics[id]) return JSON.stringify(schematics[id]);
+  return `customization: { systemExtensions: { officialExtensions: [${id}] } }`;
+}
+
+/** Returns the kernel arguments that an image has besides Talos's defaults. */
+export const imageArgumentsOf = (id: string): string[] =>
+  schematics[id]?.customization?.extraKernelArgs ?? [];
+
+/**
+ * Returns the arguments that the installer writes for GRUB. Undefined if it uses the image's.
+ *
+ * @param running - The machine's present arguments, a few of which Talos passes on.
+ * @param readsExtraArguments - True for an installation, and for an upgrade before Talos 1.13.
+ */
+export function grubArgumentsFor(
+  config: MachineConfig | undefined,
+  running: readonly string[],
+  readsExtraArguments: boolean,
+): string[] | undefined {
+  const install = config?.machine.install;
+  if (!install || install.grubUseUKICmdline) return undefined;
+  const preserved = running.filter((argument) => argument.startsWith("net.ifnames="));
+  return [...(readsExtraArguments ? (install.extraKernelArgs ?? []) : []), ...preserved];
+}

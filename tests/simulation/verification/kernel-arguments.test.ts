@@ -1,0 +1,193 @@
+/** A schematic's kernel arguments have to reach the kernel. The machines here boot with GRUB. */
+
+import { describe, expect, test } from "vitest";
+import { readStatus } from "../../../lib/operations/status.ts";
+import { Simulation } from "../simulation.ts";
+import {
+  converge,
+  expectFailed,
+  expectRefused,
+  killUpAfter,
+  previewText,
+  smallCluster,
+  upgradedBy,
+} from "../support/helpers.ts";
+import { planRun } from "../support/plan-run.ts";
+import { oneRunNamesOf } from "../support/stops.ts";
+
+const cure = { machine: { install: { grubUseUKICmdline: true } } };
+const inConfig = (...extraKernelArgs: string[]) => ({ machine: { install: { extraKernelArgs } } });
+const legacy = inConfig("iommu=pt");
+
+function expectOnAll({ cluster }: Simulation, argument: string) {
+  for (const { kernelArguments } of cluster.machines) expect(kernelArguments).toContain(argument);
+}
+
+async function problemsInStatus(sim: Simulation): Promise<string> {
+  const declared = sim.stack.declare();
+  let problems = "not read";
+  await sim.command(async (context) => {
+    const { nodes } = await readStatus(
+      context,
+      declared,
+      await planRun(context, declared, "preview"),
+    );
+    problems = nodes.flatMap((node) => node.problems).join();
+  });
+  return problems;
+}
+
+describe("a new argument that GRUB ignores", () => {
+  async function adding(schematicId = "iommu", before = "plain") {
+    const sim = await smallCluster({ controlPlane: 3, stack: { schematicId: before } });
+    sim.stack.schematicId = schematicId;
+    return sim;
+  }
+
+  test("gets a warning, and stops this run and the next at the first node", async () => {
+    const sim = await adding();
+    expect(await previewText(sim)).toMatch(/GRUB without these kernel arguments: iommu=pt/);
+    const run = await sim.up();
+    expectFailed(run, ["verification-failed", "kernel argument iommu=pt"]);
+    expect(upgradedBy(run)).toEqual(["c1"]);
+    expect(upgradedBy(await sim.up())).toEqual([]);
+  });
+
+  test("arrives by the steps that the stop prints", async () => {
+    const sim = await adding();
+    expect((await sim.up()).error).toContain("grubUseUKICmdline");
+    sim.stack.patch(cure);
+    sim.stack.schematicId = "plain";
+    await converge(sim);
+    sim.stack.schematicId = "iommu";
+    await converge(sim);
+    expectOnAll(sim, "iommu=pt");
+  });
+
+  test("can be accepted for one node", async () => {
+    const sim = await adding();
+    const allow = oneRunNamesOf(await sim.up());
+    expect(upgradedBy(await sim.up({ allow }))).toHaveLength(1);
+  });
+
+  test("is noticed after a killed run", async () => {
+    const sim = await adding();
+    await killUpAfter(sim, "upgrade c1");
+    expectFailed(await sim.up(), ["verification-failed", "iommu=pt"]);
+  });
+
+  test.each([[[]], [[cure]]])(
+    "can be reverted to a value that was missing too, with the patches %j",
+    async (patches) => {
+      const sim = await adding("iommuOff", "iommu");
+      expectFailed(await sim.up(), ["verification-failed", "iommu=off"]);
+      sim.stack.schematicId = "iommu";
+      for (const patch of patches) sim.stack.patch(patch);
+      await converge(sim);
+    },
+  );
+
+  test("is neither printed nor stored with a secret value", async () => {
+    const sim = await adding("token");
+    const texts = [await previewText(sim), (await sim.up()).error, await problemsInStatus(sim)];
+    for (const text of [...texts, JSON.stringify(sim.recordOf("c1"))])
+      expect(text).not.toContain("Hunter2");
+    for (const text of texts) expect(text).toContain("agent.url=(redacted)");
+  });
+
+  test("is no problem with systemd-boot", async () => {
+    const sim = await adding();
+    for (const machine of sim.cluster.machines) machine.bootloader = "sd-boot";
+    expect(await previewText(sim)).not.toContain("GRUB");
+    await converge(sim);
+    expectOnAll(sim, "iommu=pt");
+  });
+
+  test("is refused in one edit with the cure, which the installer would not see", async () => {
+    const sim = await adding();
+    sim.stack.patch(cure);
+    expectRefused(await sim.up(), "kernel-arguments", "check/kernel-arguments/c1");
+  });
+});
+
+describe("an argument from the machine config", () => {
+  test("moves to the schematic in two runs, and not in one", async () => {
+    const sim = await smallCluster({ patches: [legacy] });
+    sim.stack.revert(legacy);
+    sim.stack.patch(cure);
+    sim.stack.schematicId = "iommu";
+    expectRefused(await sim.up(), "kernel-arguments", "check/kernel-arguments/c1");
+    sim.stack.schematicId = "plain";
+    expect(await previewText(sim)).toContain("true (no effect until Talos is upgraded)");
+    await converge(sim);
+    sim.stack.schematicId = "iommu";
+    await converge(sim);
+    expectOnAll(sim, "iommu=pt");
+  });
+
+  test.each(["plain", "iommu"])(
+    "is not lost in an upgrade with the schematic %s",
+    async (schematicId) => {
+      const sim = await smallCluster({ patches: [legacy], stack: { schematicId } });
+      sim.stack.talosVersion = "v1.14.2";
+      expectRefused(await sim.up(), "kernel-arguments", "check/kernel-arguments/c1");
+    },
+  );
+
+  test.each(["plain", "iommu"])(
+    "may be lost with the printed overrides, with the schematic %s",
+    async (schematicId) => {
+      const sim = await smallCluster({ patches: [legacy], stack: { schematicId } });
+      sim.stack.talosVersion = "v1.14.2";
+      await converge(sim, { allow: oneRunNamesOf(await sim.up()) });
+    },
+  );
+
+  test("holds no upgrade up if Talos preserves it", async () => {
+    const sim = await smallCluster({ patches: [inConfig("net.ifnames=0")] });
+    sim.stack.schematicId = "oldLinkNames";
+    await converge(sim);
+    expectOnAll(sim, "net.ifnames=0");
+  });
+
+  test("gets a warning if it names the links, and the cure ends its preservation", async () => {
+    const patch = inConfig("net.ifnames=0");
+    const sim = await smallCluster({ patches: [patch] });
+    sim.stack.revert(patch);
+    sim.stack.patch(cure);
+    await converge(sim);
+    sim.stack.talosVersion = "v1.14.2";
+    expect(await previewText(sim)).toContain("may rename");
+    sim.stack.schematicId = "oldLinkNames";
+    expect(await previewText(sim)).not.toContain("may rename");
+  });
+});
+
+test("an argument that a node had must be back after its reboot", async () => {
+  const sim = await smallCluster({ patches: [cure], stack: { schematicId: "iommu" } });
+  sim.machine("c1").grubArguments = [];
+  expectFailed(await sim.reboot(), ["verification-failed", "iommu=pt"]);
+});
+
+describe("an argument that has always been missing", () => {
+  const stack = { schematicId: "iommu" };
+
+  test("stops neither an installation, an upgrade nor a reboot", async () => {
+    const sim = new Simulation({ controlPlane: 1, workers: 1, stack });
+    expect((await converge(sim)).log.join()).toContain("kernel argument iommu=pt");
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+    expect((await sim.reboot()).outcome).toBe("succeeded");
+  });
+
+  test("is in the status until its steps have been followed", async () => {
+    const sim = await smallCluster({ stack });
+    expect(await problemsInStatus(sim)).toMatch(/iommu=pt.*grubUseUKICmdline/);
+    sim.stack.patch(cure);
+    await converge(sim);
+    expect(await problemsInStatus(sim)).toMatch(/iommu=pt. Unless.*change the schematic/);
+    sim.stack.schematicId = "iommuTwice";
+    await converge(sim);
+    expect(await problemsInStatus(sim)).toBe("");
+  });
+});
