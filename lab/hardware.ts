@@ -1,5 +1,7 @@
 /** Decides which simulated machines a lab has. */
+import { archOf, readSchematics } from "../lib/config/machines/schematic.ts";
 import type { Cluster, Node } from "../lib/config/schema.ts";
+import { attempt, UserError } from "../lib/util/errors.ts";
 
 /** A simulated machine in `lab.json`. */
 export interface MachineSpec {
@@ -16,6 +18,17 @@ export interface MachineSpec {
   /** The stack that last declared it. */
   stack: string;
   off: boolean;
+}
+
+/** Sets each node's `arch`, which an overlay implies. The preview reports an invalid schematic. */
+export function withArchitectures(root: string, cluster: Cluster): Cluster {
+  const schematics = attempt(() => readSchematics(root, cluster));
+  if (schematics instanceof UserError) return cluster;
+  const nodes = cluster.nodes.map((node) => ({
+    ...node,
+    arch: archOf({ ...node, schematic: schematics.get(node.hostname) ?? { text: "" } }),
+  }));
+  return { ...cluster, nodes };
 }
 
 /**

@@ -17,7 +17,7 @@ import {
   selectLab,
   writeLab,
 } from "./folder.ts";
-import { assignMachines } from "./hardware.ts";
+import { assignMachines, withArchitectures } from "./hardware.ts";
 import { log, withStatus } from "./log.ts";
 import { prepareTools } from "./prepare.ts";
 import { initStack, writeShellWrappers } from "./pulumi.ts";
@@ -45,7 +45,7 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
   const { stack } = lab;
   const declared = await readDeclaredSettings(folder, { stack, project });
   const { cluster: wanted } = deriveStack(folder, lab, declared.settings);
-  assignMachines(lab, wanted, validateHardwareOption(wanted, options));
+  assignMachines(lab, withArchitectures(project, wanted), validateHardwareOption(wanted, options));
   // The stack depends on the models of its machines, which may be new.
   const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   const snapshot = options.snapshot && resolve(options.snapshot);

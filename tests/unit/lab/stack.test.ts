@@ -2,10 +2,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
+import { assignMachines, type MachineSpec, withArchitectures } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 
 function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {
@@ -110,6 +110,13 @@ describe("the lab's machines", () => {
     );
     return machines;
   }
+
+  test("are arm64 if their schematic has an overlay", () => {
+    const root = project({ "pi.yaml": "overlay: { image: sbc, name: rpi_generic }" });
+    const nodes = [c1, { ...defaultSettings.nodes[1], schematic: "pi.yaml" }];
+    const cluster = withArchitectures(root, parseCluster({ ...defaultSettings, nodes }));
+    expect(cluster.nodes.map(({ arch }) => arch)).toEqual(["amd64", "arm64"]);
+  });
 
   test("keep running when their node is renamed or no longer declared", () => {
     expect(redeclare("home", [{ ...c1, hostname: "renamed" }])).toMatchObject([
