@@ -61,13 +61,14 @@ export class ErrorCollector {
 
   /**
    * @throws {UserError} With every recorded message, if there is any. It is an `UncheckedError`
-   *   only if all of them were.
+   *   only if all of them were. Its `cause` is the list of the recorded errors.
    */
   throwIfAny(): void {
     if (this.#errors.length === 0) return;
     const message = [...new Set(this.#errors.map(({ message }) => message))].join("\n");
     const isUnchecked = this.#errors.every((error) => error instanceof UncheckedError);
-    throw isUnchecked ? new UncheckedError(message) : new UserError(message);
+    const options = { cause: this.#errors };
+    throw isUnchecked ? new UncheckedError(message, options) : new UserError(message, options);
   }
 
   #record(error: unknown): undefined {

@@ -43,7 +43,7 @@ export const legacyKeysGuide = docLink(
  * Reports settings that are written in both forms, documents that the node's Talos version does
  * not support, and an etcd member that is left in neither form.
  */
-export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {
+export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): Problem[] {
   const notDeleted = usages.filter(
     ({ path }, index) =>
       !usages
@@ -54,13 +54,13 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
     const { name, form, file, path } = usage;
     if (form === "document") {
       if (defaultForm(name, talosVersion) === "document") return [];
-      return (
-        `${file}: ${path} needs Talos ${documentSince(name)}, but talosVersion is ` +
-        `${talosVersion}. Use ${pathOf(name, "legacy")}, or upgrade Talos first`
-      );
+      const detail =
+        `${path} needs Talos ${documentSince(name)}, but talosVersion is ` +
+        `${talosVersion}. Use ${pathOf(name, "legacy")}, or upgrade Talos first`;
+      return { path: file, detail };
     }
     const document = notDeleted.find((other) => other.name === name && other.form === "document");
-    return document ? describeConflict(usage, document) : [];
+    return document ? { path: file, detail: describeConflict(usage, document) } : [];
   });
   return [...problems, ...findDeletedEtcdMember(usages, notDeleted)];
 }
@@ -71,19 +71,19 @@ function findDeletedEtcdMember(usages: readonly FileUsage[], notDeleted: readonl
   const last = usages.findLast(({ path }) => path === member);
   const hasLegacyForm = notDeleted.some(({ name, form }) => name === "etcd" && form === "legacy");
   if (!last?.isDeletion || hasLegacyForm) return [];
-  return [
-    `${last.file}: deleting ${member} turns etcd off, and phoebe needs it on every control plane ` +
-      "node. To get Talos's defaults, remove the document from the patches instead",
-  ];
+  const detail =
+    `deleting ${member} turns etcd off, and phoebe needs it on every control plane ` +
+    "node. To get Talos's defaults, remove the document from the patches instead";
+  return [{ path: last.file, detail }];
 }
 
-function describeConflict({ name, file, path, value }: FileUsage, document: FileUsage): string {
+function describeConflict({ name, path, value }: FileUsage, document: FileUsage): string {
   const keys = isMapping(value) ? Object.keys(value).map((key) => `${path}.${key}`) : [];
   const advice = (replacementOf(path) || keys.length === 0 ? [path] : keys).map(
     (key) => `${key} with ${replacementOf(key) ?? pathOf(name, "document")}`,
   );
   return (
-    `${file}: Talos refuses ${path} beside ${document.path} (${document.file}). Replace ` +
+    `Talos refuses ${path} beside ${document.path} (${document.file}). Replace ` +
     `${advice.join(", and ")}. Or use only the legacy form of this setting: ${legacyKeysGuide}`
   );
 }
@@ -92,11 +92,11 @@ function describeConflict({ name, file, path, value }: FileUsage, document: File
 export function findIdentityProblems(
   { hostname, role }: Pick<Node, "hostname" | "role">,
   patches: readonly PatchFile[],
-): string[] {
+): Problem[] {
   const check = (name: SettingName, describe: (value: string) => string | false) => {
     const last = findLastValue(patches, pathsOf(name));
     const problem = last && !isMapping(last.value) && describe(String(last.value));
-    return problem ? [`${last.file}: ${problem}`] : [];
+    return problem ? [{ path: last.file, detail: problem }] : [];
   };
   const fix = "is set in the stack file: remove it from the patch";
 

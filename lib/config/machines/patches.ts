@@ -16,13 +16,13 @@ import {
 import { pathOf } from "../../machine-config/lookup.ts";
 import type { Form } from "../../machine-config/settings/row.ts";
 import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../util/config-error.ts";
-import { UserError } from "../../util/errors.ts";
 import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { replaceScalars } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { withoutSopsMetadata } from "../secrets/references.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
+import { PatchError } from "./patch-error.ts";
 
 /** A strategic merge patch. */
 export interface Patch {
@@ -210,7 +210,7 @@ function findUnread(root: string, patches: string, nodes: readonly Node[]): Prob
 /**
  * Prepends a node's base patch. It writes each setting in the same form as the user's patches.
  *
- * @throws {UserError} The patches conflict with each other or with the stack file.
+ * @throws {PatchError} The patches conflict with each other or with the stack file.
  */
 export function withBasePatch(
   cluster: Cluster,
@@ -224,7 +224,7 @@ export function withBasePatch(
     ...findIdentityProblems(node, patches),
     ...findFormProblems(usages, talosVersion),
   ];
-  if (problems.length > 0) throw new UserError([...new Set(problems)].join("\n"));
+  if (problems.length > 0) throw new PatchError(problems);
   return [
     basePatch(cluster, node, installerImage, formsOf(usages)),
     ...patches,

@@ -53,6 +53,7 @@ import {
   generateSecrets,
   validateConfig,
 } from "./generate.ts";
+import { PatchError } from "./patch-error.ts";
 import { type Patch, patchText } from "./patches.ts";
 
 interface RenderOptions extends GenerateOptions {
@@ -194,7 +195,9 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
   await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
   const rendered = await render(options, patches).catch(async (error) => {
     if (!(error instanceof UserError) || patches.length === 0) throw error;
-    throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
+    throw new PatchError([
+      { path: await findFailingPatch(options, patches), detail: error.message },
+    ]);
   });
   // It has the decrypted values of `secure:` settings.
   writeAtomically(file, JSON.stringify(rendered), 0o600);
@@ -215,7 +218,7 @@ async function findFailingPatch(options: RenderOptions, patches: readonly Patch[
   let count = patches.length;
   const error = await errorWith(count);
   while (count > 1 && (await errorWith(count - 1)) === error) count--;
-  return patches[count - 1]?.file;
+  return (patches[count - 1] as Patch).file;
 }
 
 // The secrets for later Talos versions include an RSA key, which takes about a second to generate.

@@ -13,7 +13,7 @@ import { explainFailure } from "../../util/files.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
 import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { isGeneratedComment } from "./patch-files.ts";
+import { generatedTag } from "./patch-files.ts";
 import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */
@@ -107,7 +107,8 @@ export function listReusableFiles(
     .map(([path, text]) => [relative(root, path), text] as const);
   const own = files.filter(
     ([path, text]) =>
-      path.startsWith(`stacks/${name}/`) && !commentsIn(text).every(isGeneratedComment),
+      path.startsWith(`stacks/${name}/`) &&
+      commentsIn(text).some((comment) => !comment.startsWith(generatedTag)),
   );
   const ofOtherClusters = files
     .filter(([path]) => mainFileNames.includes(basename(path)) && !oldFiles.includes(path))

@@ -20,14 +20,17 @@ import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
-import { stringsIn, valueAt } from "../../util/values.ts";
+import { valueAt } from "../../util/values.ts";
 import { withoutAnchors } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
 
+/** Starts each comment that the import writes, so that a later import can tell it from the user's. */
+export const generatedTag = "[import]";
+
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
 const headers: Readonly<Record<string, string>> = {
-  clear: "# Talos would merge these values with the ones in the next files, not replace them.\n",
-  forms: "# Selects the legacy key or the document for these settings, and keeps their defaults.\n",
+  clear: "Talos would merge these values with the ones in the next files, not replace them.",
+  forms: "Selects the legacy key or the document for these settings, and keeps their defaults.",
 };
 
 /**
@@ -66,7 +69,7 @@ export function patchFiles(
       .map((name) => ({
         file: fileOf(name),
         text:
-          (headers[name] ?? "") +
+          (headers[name] ? `# ${generatedTag} ${headers[name]}\n` : "") +
           encode(byName[name] ?? [], headers[name] ? undefined : layer.members),
       }));
   });
@@ -228,10 +231,6 @@ const explanations = {
   device: "Unused while installDisk is a selector. It would override a device there.",
 };
 
-/** Whether the import itself writes a comment with this text. */
-export const isGeneratedComment = (comment: string) =>
-  [headers, explanations, deletionEffects].flatMap(stringsIn).some((own) => own.includes(comment));
-
 function explainDeletion(path: string, members: Layer["members"]): string {
   const isPath = (name: SettingName) => pathsOf(name).includes(path);
   // Only the control plane's configs decide on the CNI.
@@ -250,7 +249,7 @@ function explainDeletion(path: string, members: Layer["members"]): string {
 function explainUnusedDevice(document: Document, members: Layer["members"]): void {
   const device = document.getIn(pathOf("installDevice", "legacy").split("."), true);
   if (isScalar(device) && members.every(({ wanted }) => readSetting(wanted, "installDiskSelector")))
-    device.comment = ` ${explanations.device}`;
+    device.comment = ` ${generatedTag} ${explanations.device}`;
 }
 
 function encodeDocument(content: object, members?: Layer["members"]): string {
@@ -263,7 +262,7 @@ function encodeDocument(content: object, members?: Layer["members"]): string {
       const keys = ancestors.filter(isPair).map(({ key }) => String(key));
       const path = [...("kind" in content ? [String(content.kind)] : []), ...keys].join(".");
       const parent = ancestors.at(-1);
-      const comment = explainDeletion(path, members);
+      const comment = `${generatedTag} ${explainDeletion(path, members)}`;
       if (isPair(parent) && isScalar(parent.key)) parent.key.commentBefore = ` ${comment}`;
       else map.commentBefore = ` ${comment}`;
     },

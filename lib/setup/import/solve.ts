@@ -2,6 +2,7 @@
  * Finds the patches that reproduce the imported configs: first the repository's own files, and then
  * generated ones for the rest.
  */
+import { refusedPatchesOf } from "../../config/machines/patch-error.ts";
 import {
   basePatch,
   type ParsedPatch,
@@ -153,7 +154,8 @@ async function solveAround(search: Search, inPlace: Choice): Promise<Attempt> {
     });
     const attempt = await solveWith(search, chosen, inPlace).catch((error) => {
       if (!(error instanceof UserError) || chosen.patches.length === 0) throw error;
-      const named = chosen.patches.filter(({ file }) => error.message.includes(`${file}:`));
+      const refused = refusedPatchesOf(error);
+      const named = chosen.patches.filter(({ file }) => refused.includes(file));
       return { unsuitable: named.length > 0 ? named : chosen.patches };
     });
     if (!("unsuitable" in attempt)) return attempt;
@@ -295,7 +297,9 @@ async function solve(
     }).catch((error) => {
       if (!(error instanceof UserError)) throw error;
       if (solver.escalateRefused(error.message)) return undefined;
-      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`);
+      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`, {
+        cause: error,
+      });
     });
     if (!rendered) continue;
 
