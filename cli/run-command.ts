@@ -1,4 +1,5 @@
 import { UserError } from "../lib/util/errors.ts";
+import { exitIfRequestHangs } from "../lib/util/slow-request.ts";
 import { exitCodes } from "./exit-codes.ts";
 
 /** The user cancelled a prompt with Ctrl-C or Escape. */
@@ -23,4 +24,5 @@ export async function runCommand(action: () => Promise<unknown>): Promise<void> 
     // A signal handler may already have set the code.
     process.exitCode ||= error instanceof CancelledError ? exitCodes.interrupted : exitCodes.error;
   }
+  exitIfRequestHangs();
 }

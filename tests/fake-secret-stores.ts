@@ -1,8 +1,8 @@
 /** Fakes of SOPS and 1Password that give prepared answers. To use keys, see `sops.ts`. */
 import { delimiter, join } from "node:path";
-import sdk, { type Client } from "@1password/sdk";
 import { onTestFinished, vi } from "vitest";
 import { writeScript } from "../lab/shell.ts";
+import { OnePasswordService, token } from "./onepassword-service.ts";
 
 /**
  * Installs a fake SOPS until the test ends. To decrypt a file, it prints `<file>.decrypted`.
@@ -18,13 +18,15 @@ export function useFakeSops(root: string): void {
 }
 
 /**
- * Signs in to a fake 1Password until the test ends.
+ * Points the real SDK at a stand-in for 1Password's service until the test ends.
  *
- * @param individualResponses - The SDK's response for each `op://` reference.
+ * @param values - By `op://` reference.
  */
-export function useFakeOnePassword(individualResponses: Record<string, object>): void {
-  const resolveAll = async () => ({ individualResponses });
-  vi.spyOn(sdk, "createClient").mockResolvedValue({ secrets: { resolveAll } } as unknown as Client);
-  vi.stubEnv("OP_ACCOUNT", "nobody");
-  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+export function useOnePassword(values: Record<string, string>): OnePasswordService {
+  const service = new OnePasswordService(values);
+  vi.stubGlobal("fetch", service.fetch).stubEnv("OP_SERVICE_ACCOUNT_TOKEN", token);
+  for (const name of Object.keys(process.env))
+    if (/_proxy$/i.test(name)) vi.stubEnv(name, undefined);
+  onTestFinished(() => void vi.unstubAllGlobals().unstubAllEnvs());
+  return service;
 }

@@ -1,16 +1,12 @@
 /** `phoebe import`: writes a stack for a running cluster, without changing its nodes. */
 
 import { existsSync, readdirSync, statSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { Repository } from "../../lib/config/apps/flux/repository.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
-import type { Node } from "../../lib/config/schema.ts";
-import {
-  encryptedPatchSecretsFile,
-  patchSecretsFile,
-  privateValuesOf,
-} from "../../lib/config/secrets/bundle.ts";
+import { type Node, secretsSourceOf } from "../../lib/config/schema.ts";
+import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
@@ -25,14 +21,12 @@ import {
   withCopiedFiles,
 } from "../../lib/setup/import/old-files.ts";
 import { encryptPatchSecrets } from "../../lib/setup/import/patch-secrets.ts";
-import { readPrivateFiles } from "../../lib/setup/import/private-values.ts";
 import {
   clusterNameOf,
   type FoundConfig,
   type ImportSource,
   readConfigs,
 } from "../../lib/setup/import/read.ts";
-import { findSecretsFile } from "../../lib/setup/import/secrets-file.ts";
 import { importStack } from "../../lib/setup/import/stack.ts";
 import { readTalconfig } from "../../lib/setup/import/talconfig.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
@@ -42,7 +36,6 @@ import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument, writeAtomically } from "../../lib/util/files.ts";
 import { listFiles } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { exists } from "../../lib/util/reader.ts";
 import { redact } from "../../lib/util/redact.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
 import { exitCodes } from "../exit-codes.ts";
@@ -52,6 +45,7 @@ import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
 import { explainUnusedFlux, findManualSteps } from "./manual-steps.ts";
 import { formatRebuildFile, formatReport, notesOfRebuild } from "./report.ts";
+import { readSecrets } from "./secrets.ts";
 import { verifyStack } from "./verify.ts";
 
 interface Options {
@@ -95,7 +89,11 @@ export async function importCluster(sources: string[], options: Options): Promis
   const used = pathsOfOtherStacks(name);
   const oldFiles = findOldFiles(projectRoot, clusterNameOf(source), used);
   const repositoryFiles = listReusableFiles(repository, name, oldFiles);
-  const privateFiles = await findPrivateFiles(name, repositoryFiles, oldFiles, options);
+  const around = { root: projectRoot, name, files: repositoryFiles, oldFiles, used };
+  const { privateFiles, keys, notes } = await readSecrets(repository, around, source, {
+    declared: isNew ? undefined : secretsSourceOf(previous),
+    encrypted: options.encrypted,
+  });
   const secrets = privateFiles.flatMap(({ values }) => values);
   const imported = await importStack(name, source, {
     addresses: options.address,
@@ -114,25 +112,28 @@ export async function importCluster(sources: string[], options: Options): Promis
   });
   const preparation = await installIfMissing(projectRoot);
   const added = isNew
-    ? await proposeAdditions(
-        repository,
-        name,
-        source,
-        { ...findings, secrets, used },
-        options.fluxPath,
-      )
+    ? await proposeAdditions(name, source, { ...findings, secrets }, options.fluxPath)
     : { settings: {}, files: [], notes: [], rebuildNotes: [] };
-  const stack: Record<string, unknown> = { ...imported.stack, ...added.settings };
-  const secretsSource = previous.secrets ?? stack.secrets;
+  const stack: Record<string, unknown> = {
+    ...imported.stack,
+    ...added.settings,
+    secrets: keys.source,
+  };
   const stored = await encryptPatchSecrets(
     projectRoot,
     name,
     imported.values,
     privateFiles,
-    secretsSource,
+    keys.source,
   );
-  const files = new Map([...imported.files, ...added.files, ...stored.files]);
-  writeStack(projectRoot, name, { ...imported, stack, files, values: stored.ignored }, target);
+  const files = new Map([...imported.files, ...added.files, ...stored.files, ...keys.files]);
+  const bundle = keys.plaintext ?? source.bundle;
+  writeStack(
+    projectRoot,
+    name,
+    { ...imported, stack, files, bundle, values: stored.ignored },
+    target,
+  );
 
   const verified = await verifyStack(name, imported, target);
   // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
@@ -144,6 +145,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     notes: [
       ...findings.notes,
       ...tuppr,
+      ...notes,
       ...added.notes,
       ...stored.notes,
       ...findIgnored(name, files),
@@ -152,11 +154,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
     oldFiles: unread,
     lostComments: countLostComments(unread, repositoryFiles, files.values()),
-    keyFiles: listKeyFiles(
-      name,
-      isNew && secretsSource === imported.stack.secrets,
-      stored.ignored.size > 0,
-    ),
+    keyFiles: listKeyFiles(name, isNew && keys.plaintext !== undefined, stored.ignored.size > 0),
   };
   console.log(formatReport(name, imported, ending));
   console.log(`\n${formatNextSteps([...preparation, ...createStack(projectRoot, name)])}`);
@@ -164,25 +162,11 @@ export async function importCluster(sources: string[], options: Options): Promis
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
 
-/** Reads the files with private values, including the SOPS file of an earlier import. */
-async function findPrivateFiles(
-  name: string,
-  files: ReadonlyMap<string, string>,
-  oldFiles: readonly string[],
-  { encrypted }: Options,
-) {
-  if (encrypted === false) return [];
-  const earlier = join(projectRoot, "stacks", name, encryptedPatchSecretsFile);
-  const further = [encrypted ? resolve(encrypted) : [], exists(earlier) ? earlier : []];
-  return readPrivateFiles(projectRoot, files, oldFiles, further.flat());
-}
-
-/** Returns what only a new stack gets, and the user maintains: apps, health checks, secrets. */
+/** Returns what only a new stack gets, and the user maintains: apps and health checks. */
 async function proposeAdditions(
-  repository: Repository,
   name: string,
   source: ImportSource,
-  { secrets, used, ...findings }: Findings & Record<"secrets" | "used", readonly string[]>,
+  { secrets, ...findings }: Findings & { secrets: readonly string[] },
   fluxPath: string | undefined,
 ) {
   const apps = importApps(projectRoot, name, {
@@ -193,14 +177,10 @@ async function proposeAdditions(
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
   const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
-  const existing = await findSecretsFile(repository, name, source, used);
   return {
-    settings: {
-      ...(healthChecks.length > 0 && { healthChecks }),
-      ...(existing.file && { secrets: existing.file }),
-    },
+    settings: healthChecks.length > 0 ? { healthChecks } : {},
     files: apps.files,
-    notes: [...existing.notes, ...notes, ...apps.notes],
+    notes: [...notes, ...apps.notes],
     rebuildNotes: [...apps.rebuildNotes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
   };
 }

@@ -18,8 +18,9 @@ import { safeMessageOf } from "../../lib/rollout/model/events.ts";
 import { type Limits, limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { exitIfRequestHangs, showWaitsWith } from "../../lib/util/slow-request.ts";
 import { bindUpdate, type ConfirmedPreview, limitsFrom } from "./binding.ts";
-import { log, showPlanningStatus } from "./log.ts";
+import { log, showPlanningStatus, showStatus } from "./log.ts";
 import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
 
@@ -47,9 +48,11 @@ export async function createPlanner(
   const declared = await readStack(projectRoot, stackFile, settings);
   const logAndRethrow = (error: unknown): never => {
     logRefusedRun(declared, safeMessageOf(error));
+    exitIfRequestHangs();
     throw error;
   };
 
+  showWaitsWith(showStatus);
   const opened = await openStack(projectRoot, declared).catch(logAndRethrow);
   const warnings = [...opened.warnings, ...previousToolWarnings(projectRoot, stackFile, cluster)];
   for (const warning of warnings) log("warn", warning);

@@ -9,6 +9,7 @@ export const installHints = {
   helm: "https://helm.sh/docs/intro/install",
   pulumi: "https://www.pulumi.com/docs/install",
   sops: "https://getsops.io/docs",
+  op: "https://developer.1password.com/docs/cli/get-started",
   git: "https://git-scm.com/downloads",
 };
 

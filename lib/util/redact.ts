@@ -221,7 +221,7 @@ function isOccurrenceSecret(spelling: string, text: string, start: number, end: 
 }
 
 /** Whether a text is so short, or such a plain word, that any message may contain it. */
-const isCommon = (text: string) => text.length < 6 || /^[A-Za-z][a-z]{1,11}$/.test(text);
+export const isCommon = (text: string) => text.length < 6 || /^[A-Za-z][a-z]{1,11}$/.test(text);
 
 function occurrencesOf(part: string, text: string): Range[] {
   const ranges: Range[] = [];

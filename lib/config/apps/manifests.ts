@@ -61,14 +61,14 @@ export function toObject(document: SourceDocument, defaultNamespace: string): Ku
 
 function assertReferencesAreInSecret(document: SourceDocument, object: KubernetesObject): void {
   const visible = object.kind === "Secret" ? { ...object, data: {}, stringData: {} } : object;
-  const [, reference] = /"(op:\/\/|ENC\[AES256_GCM)/.exec(JSON.stringify(visible)) ?? [];
+  const [, reference] = /"((?:ref\+)?op:\/\/|ENC\[AES256_GCM)/.exec(JSON.stringify(visible)) ?? [];
   if (reference)
     throw fieldError(document, reference, "is resolved only in data and stringData of a Secret");
 
   // A secretGenerator encodes its input, which would hide the reference.
   const data = object.kind === "Secret" && isMapping(object.data) ? Object.values(object.data) : [];
   const decoded = data.map((value) => Buffer.from(String(value), "base64").toString());
-  if (decoded.some((value) => /^op:\/\/|ENC\[AES256_GCM,/.test(value)))
+  if (decoded.some((value) => /^(ref\+)?op:\/\/|ENC\[AES256_GCM,/.test(value)))
     throw fieldError(document, "data", "has an encoded reference; write a Secret with stringData");
 }
 

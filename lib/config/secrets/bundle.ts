@@ -202,11 +202,15 @@ export async function openSecrets(
  * Reads a bundle in order to store it elsewhere. Unlike {@link openSecrets}, it accepts plaintext
  * that git does not ignore.
  *
+ * @param known - Values that have already been read.
  * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
  */
-export async function readBundleFile(path: string): Promise<Bundle> {
+export async function readBundleFile(
+  path: string,
+  known: SecretsByReference = new Map(),
+): Promise<Bundle> {
   const text = withoutSopsMetadata(readArgument(path));
-  return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), new Map()));
+  return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), known));
 }
 
 function parseBundle(file: string, text: string, values: SecretsByReference): Bundle {

@@ -3,12 +3,10 @@ import { isDeepStrictEqual } from "node:util";
 import { findFrontEnd } from "../../clients/pulumi-process.ts";
 import { ConfigError } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
+import { answerMinutes } from "../../util/slow-request.ts";
 import { parseYaml } from "../../util/yaml.ts";
 
 const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
-
-/** Long enough to confirm a login in another window. A prompt that nobody sees then fails. */
-const timeoutMinutes = 5;
 
 /** Adds to the error of a secrets tool that it had no terminal, as is the case in `phoebe up`. */
 export const withPromptAdvice = (message: string) =>
@@ -43,7 +41,7 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
       cwd: root,
       encoding: "utf8",
       stdio: ["inherit", "pipe", "pipe"],
-      timeout: timeoutMinutes * 60_000,
+      timeout: answerMinutes * 60_000,
       killSignal: "SIGKILL",
     });
   } catch (error) {
@@ -53,7 +51,7 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
     const reason = stderr?.trim().split("\n").at(-1) || "no error message";
     const ending =
       code === "ETIMEDOUT"
-        ? `did not finish in ${timeoutMinutes} minutes`
+        ? `did not finish in ${answerMinutes} minutes`
         : `exited with ${status ?? code ?? "a signal"}`;
     throw failure(withPromptAdvice(`${ending}: ${reason}`));
   }

@@ -1,13 +1,22 @@
-/** Reads secrets through the 1Password SDK, which is loaded only when it is needed. */
+/** Reads secrets through the 1Password SDK, which is loaded only when it is needed, or `op`. */
 
 import type { Client, ResolveReferenceError } from "@1password/sdk";
 import { httpFetch } from "../../clients/net/http.ts";
 import { hasProxy } from "../../clients/net/proxy.ts";
+import { findTool } from "../../clients/tools.ts";
 import { UserError } from "../../util/errors.ts";
 import { registerSecrets } from "../../util/redact.ts";
+import { awaitAnswer, NoAnswerError } from "../../util/slow-request.ts";
+import { readWithCli } from "./onepassword-cli.ts";
+import { type ReferenceResult, withoutValsSyntax } from "./references.ts";
 
 /** For each secret reference: its value, or why it could not be resolved. */
-export type ReferenceResults = ReadonlyMap<string, { value: string } | { problem: string }>;
+export type ReferenceResults = ReadonlyMap<string, ReferenceResult>;
+
+const appSetting = 'turn on "Integrate with other apps" under Settings > Developer';
+
+const awaitOnePassword = <T>(request: (signal: AbortSignal) => Promise<T>) =>
+  awaitAnswer("1Password", "Look for a prompt of its app, and check your network.", request);
 
 /**
  * Signs in with a service account token, or through the 1Password desktop app.
@@ -19,7 +28,7 @@ export async function signIn(environment: NodeJS.ProcessEnv = process.env): Prom
   if (!token && !account) {
     throw new UserError(
       "1Password needs a login: set OP_SERVICE_ACCOUNT_TOKEN to a service account token, or " +
-        "OP_ACCOUNT to your account name in the desktop app",
+        `OP_ACCOUNT to your account name in the desktop app. In the app, ${appSetting}.`,
     );
   }
   if (token) registerSecrets([token]);
@@ -32,20 +41,60 @@ export async function signIn(environment: NodeJS.ProcessEnv = process.env): Prom
     sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }),
   );
   console.error = printError;
-  return client;
+  return client.catch((error: UserError) => {
+    if (!token) error.message += ` In the desktop app, ${appSetting}.`;
+    throw error;
+  });
 }
 
-/** Resolves `op://` references in one call, because 1Password limits the requests per day. */
-export async function readReferences(references: string[]): Promise<ReferenceResults> {
-  const client = await signIn();
-  const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
-  const results = new Map<string, { value: string } | { problem: string }>();
-  for (const reference of references) {
-    const { content, error } = individualResponses[reference] ?? {};
-    const problem = content ? "its value is empty in 1Password" : reasonOf(error);
-    results.set(reference, content?.secret ? { value: content.secret } : { problem });
+/**
+ * Resolves references with the SDK or, if the SDK has no login, with `op`.
+ *
+ * @throws {UserError} With one line, if the login or the service fails.
+ */
+export async function readReferences(references: readonly string[]): Promise<ReferenceResults> {
+  if (references.length === 0) return new Map();
+  const requests = references.map(withoutValsSyntax);
+  const client = await signInUnlessCli();
+  const results = client
+    ? await readWithSdk(client, requests)
+    : await awaitOnePassword((signal) => readWithCli(requests, signal));
+  return new Map(
+    results.map((result, index) => [
+      references[index] as string,
+      "value" in result && !result.value ? { problem: "its value is empty in 1Password" } : result,
+    ]),
+  );
+}
+
+/**
+ * Returns undefined if `op` is to be used instead. `op` reads OP_ACCOUNT too, so that variable does
+ * not prove that there is a desktop app. A token that fails is never replaced by another login.
+ */
+async function signInUnlessCli(): Promise<Client | undefined> {
+  try {
+    return await signIn();
+  } catch (error) {
+    const isFinal = process.env.OP_SERVICE_ACCOUNT_TOKEN || error instanceof NoAnswerError;
+    if (isFinal || !(error instanceof UserError)) throw error;
+    if (findTool("op")) return undefined;
+    throw new UserError(`${error.message} Or put the 1Password CLI, op, on your PATH.`);
   }
-  return results;
+}
+
+/** Resolves all references in one call, because 1Password limits the requests per day. */
+async function readWithSdk(client: Client, references: string[]): Promise<ReferenceResult[]> {
+  const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
+  return references.map((reference) => {
+    const { content, error } = individualResponses[reference] ?? {};
+    // The SDK reports a failed request in this way, for each reference that needed the request.
+    if (error?.type === "other")
+      throw new UserError(
+        `1Password failed to answer for ${reference}. It may have an outage, or your account may ` +
+          "have reached its rate limit. Try again later.",
+      );
+    return content ? { value: content.secret } : { problem: reasonOf(error) };
+  });
 }
 
 const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {
@@ -78,7 +127,7 @@ function explainSdkError(message: string): string {
     );
   if (message.includes("Native library is not available"))
     return "The 1Password desktop app was not found. Install it, or set OP_SERVICE_ACCOUNT_TOKEN.";
-  return `The 1Password request failed: ${message.split("\n")[0]}`;
+  return `The 1Password request failed: ${message.split("\n")[0]?.replace(/\.$/, "")}.`;
 }
 
 /**
@@ -91,8 +140,9 @@ export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   const originalFetch = globalThis.fetch;
   if (hasProxy()) globalThis.fetch = httpFetch;
   try {
-    return await call();
+    return await awaitOnePassword(call);
   } catch (error) {
+    if (error instanceof NoAnswerError) throw error;
     throw new UserError(explainSdkError(String((error as Error).message ?? error)));
   } finally {
     globalThis.fetch = originalFetch;

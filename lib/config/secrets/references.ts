@@ -16,13 +16,28 @@ export interface Reference {
 /** Plaintext secrets, keyed by their references. */
 export type SecretsByReference = ReadonlyMap<string, string>;
 
+/** The value of a reference, or why it could not be resolved. */
+export type ReferenceResult = { value: string } | { problem: string };
+
+/**
+ * Turns the spelling of vals, `ref+op://…` with an optional `+` at its end, into that of 1Password.
+ * Any other text is returned unchanged.
+ *
+ * @see https://github.com/helmfile/vals#expression-syntax
+ */
+export const withoutValsSyntax = (text: string) => text.replace(/^ref\+(op:\/\/.*?)\+?$/s, "$1");
+
+/** Whether a 1Password reference has a vault, an item and a field. */
+export const isCompleteReference = (reference: string) =>
+  /^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(withoutValsSyntax(reference));
+
 /** Whether a value was encrypted by SOPS. */
 export const isEncrypted = (value: unknown): value is string =>
   typeof value === "string" && value.startsWith("ENC[AES256_GCM,");
 
 /** Whether a value is a 1Password reference, or was encrypted by SOPS. */
 export const isReference = (value: unknown): value is string =>
-  isEncrypted(value) || (typeof value === "string" && value.startsWith("op://"));
+  isEncrypted(value) || (typeof value === "string" && withoutValsSyntax(value).startsWith("op://"));
 
 /**
  * Matches a reference within a longer text, in the syntax of `op inject`, and captures it.
@@ -42,6 +57,10 @@ export const replaceEmbeddedReferences = (text: string, replace: (reference: str
 /** Matches the path of a machine config's field that holds a file or an inline manifest. */
 export const fileField = /(^|\.)(contents?|manifest)$/;
 
+/** Whether a field may have embedded references: a file, a manifest or a service's variable. */
+export const takesEmbeddedReferences = (path: string) =>
+  fileField.test(path) || /(^|\.)environment(\[\d+\])?$/.test(path);
+
 /** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
 export function withoutSopsMetadata(text: string): string {
   return text.replace(/^sops:\r?\n(?:[ \t].*\r?\n?|\r?\n)*/gm, (block) =>
@@ -56,14 +75,14 @@ export function withoutSopsMetadata(text: string): string {
  */
 export const referencesIn = (file: string, text: string) => findReferences(file, text, scalarsIn);
 
-/** Like {@link referencesIn}, but also accepts references within a file or an inline manifest. */
+/** Like {@link referencesIn}, but also accepts embedded references where a field takes them. */
 export const referencesInPatch = (file: string, text: string) =>
   findReferences(file, text, (yaml) => scalarsIn(yaml).flatMap(splitEmbeddedReferences));
 
 /** Returns each embedded reference as a scalar of its own, and then the rest of the text. */
 function splitEmbeddedReferences(scalar: Scalar): Scalar[] {
   const references = scalar.isKey ? [] : embeddedReferencesIn(scalar.value);
-  if (references.length === 0 || !fileField.test(scalar.path)) return [scalar];
+  if (references.length === 0 || !takesEmbeddedReferences(scalar.path)) return [scalar];
   // The prefix keeps the rest from counting as a whole reference.
   const rest = ` ${replaceEmbeddedReferences(scalar.value, () => "")}`;
   return [...references, rest].map((value) => ({ ...scalar, value }));
@@ -101,11 +120,10 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
   }
   if (isKey || !isReference(value))
     return (
-      "an op:// reference must be the entire value. Only in a patch's file or inline manifest " +
-      "can it be a part, as {{ op://<vault>/<item>/<field> }}"
+      "an op:// reference must be the entire value. Only in a patch's file, inline manifest or " +
+      "environment list can it be a part, as {{ op://<vault>/<item>/<field> }}"
     );
-  const isComplete = /^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(value);
-  return isComplete ? undefined : "expected op://<vault>/<item>/<field>";
+  return isCompleteReference(value) ? undefined : "expected op://<vault>/<item>/<field>";
 }
 
 /** Matches the names of keys and variables that usually hold a secret. */

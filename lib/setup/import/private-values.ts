@@ -7,7 +7,6 @@ import { runProgram } from "../../clients/process.ts";
 import { mainFiles } from "../../config/previous-tools.ts";
 import { pairValues } from "../../config/secrets/bundle.ts";
 import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
-import { readReferences } from "../../config/secrets/onepassword.ts";
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { listFiles } from "../../util/git.ts";
@@ -16,7 +15,7 @@ import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong, listOldInputs } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { withoutComments, withoutExpressions } from "./talconfig.ts";
+import { withoutExpressions } from "./talconfig.ts";
 
 /** A file whose values cannot be read in git. */
 export interface PrivateFile {
@@ -40,9 +39,9 @@ const mayBePatch = (text: string) =>
   resemblesPatch(text) || (/^apiVersion: ENC\[/m.test(text) && !/^metadata:/m.test(text));
 
 /**
- * Reads the SOPS files among the files in which the import looks for patches, those old files
- * that git does not have, and what the old files take from 1Password. The cluster's own secrets are
- * left out, because the import recognizes those anyway.
+ * Reads the SOPS files among the files in which the import looks for patches, and those old
+ * files that git does not have. The cluster's own secrets are left out, because the import
+ * recognizes those anyway.
  *
  * @param files - The result of `listReusableFiles`.
  * @param further - The absolute paths of further SOPS files.
@@ -81,14 +80,7 @@ export async function readPrivateFiles(
       templates.map(([, text]) => withoutExpressions(text)),
     );
   };
-  // A template whose output is at hand needs no login.
-  const withReferences = [...files]
-    .filter(([path]) => isOld(path) || isOld(outputOf(path)) || /(^|\/)talenv\./.test(path))
-    .filter(([, text]) => referencesInTemplate(text).length > 0 && !holdsClusterSecrets(text))
-    .map(([path]) => resolve(root, path))
-    .filter((path) => !ignored.includes(outputOf(path)));
   const readers = new Map<string, (path: string) => Promise<PrivateFile>>([
-    ...withReferences.map((path) => [path, readTemplate] as const),
     ...[...encrypted, ...further].map((path) => [path, readEncrypted] as const),
     ...ignored.map((path) => [path, readIgnored] as const),
   ]);
@@ -109,8 +101,8 @@ export async function readPrivateFiles(
       "Nothing was written. The machine configs may contain values that you keep encrypted or out",
       "of git, and phoebe has to read those values to hide them too. It cannot read:",
       ...failures,
-      "Make sure that sops --decrypt, or your 1Password login, works, and import again. To import",
-      "without these files, add --no-encrypted, and read the patches before you commit them.",
+      "Make sure that sops --decrypt works, and import again. To import without these files, add",
+      "--no-encrypted, and read the patches before you commit them.",
     ].join("\n"),
   );
 }
@@ -137,22 +129,7 @@ function describeMissingInputs(
 }
 
 /** Returns the file that a template generates, such as `a.yaml` for `a.yaml.optpl`. */
-const outputOf = (path: string) => path.replace(/(?<=\.ya?ml)\.\w+$/, "");
-
-/** Lists the references that `op inject` replaces, outside comments. The text need not be YAML. */
-function referencesInTemplate(text: string): string[] {
-  const pattern = /(?<=["']|\{\{ *)op:\/\/[^"'{}\n]*[^"'{}\s]|op:\/\/[\w./?=-]+/g;
-  return [...new Set(withoutComments(text).match(pattern))];
-}
-
-async function readTemplate(path: string): Promise<PrivateFile> {
-  const results = await readReferences(referencesInTemplate(readExternalFile(path).toString()));
-  const plaintexts = [...results].map(([reference, result]): [string, string] => {
-    if ("problem" in result) throw new UserError(`${reference}: ${result.problem}`);
-    return [reference, result.value];
-  });
-  return { type: "template", path, values: plaintexts.map(([, value]) => value), plaintexts };
-}
+export const outputOf = (path: string) => path.replace(/(?<=\.ya?ml)\.\w+$/, "");
 
 const readEncrypted = (path: string) => readPrivateFile("encrypted", path);
 

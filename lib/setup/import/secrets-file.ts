@@ -5,7 +5,7 @@ import type { Repository } from "../../config/apps/flux/repository.ts";
 import { findMainFiles } from "../../config/previous-tools.ts";
 import { readBundleFile, readSecretsFile } from "../../config/secrets/bundle.ts";
 import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
-import { referencesIn } from "../../config/secrets/references.ts";
+import { referencesIn, type SecretsByReference } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import type { Note } from "./notes.ts";
 import { clusterNameOf, type ImportSource } from "./read.ts";
@@ -16,12 +16,14 @@ import { clusterNameOf, type ImportSource } from "./read.ts";
  * used if it is the only one beside the cluster's other files, since wrong secrets change no node.
  *
  * @param used - The paths that the project's other stacks specify.
+ * @param known - The values that have already been read from 1Password.
  */
 export async function findSecretsFile(
   { projectRoot: root, texts }: Repository,
   name: string,
   source: ImportSource,
   used: readonly string[],
+  known?: SecretsByReference,
 ): Promise<{ file?: string; notes: Note[] }> {
   const candidates = [...texts]
     .filter(
@@ -33,7 +35,7 @@ export async function findSecretsFile(
   const unread: [file: string, text: string][] = [];
   for (const [path, text] of candidates) {
     const file = relative(root, path);
-    const found = await readBundleFile(path).catch((error) => {
+    const found = await readBundleFile(path, known).catch((error) => {
       if (!(error instanceof UserError)) throw error;
       unread.push([file, text]);
     });

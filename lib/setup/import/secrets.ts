@@ -5,13 +5,19 @@ import {
   copyableValuesOf,
   findSecretComments,
   findSecretSpans,
+  hasPlainSecret,
   replaceSpans,
 } from "../../config/secrets/inline-manifests.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
+import {
+  replaceEmbeddedReferences,
+  type SecretsByReference,
+  takesEmbeddedReferences,
+} from "../../config/secrets/references.ts";
 import { factAbout, type KeyPath, pathsOf } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
-import { registerSecrets } from "../../util/redact.ts";
+import { isCommon, registerSecrets } from "../../util/redact.ts";
 import { matchesAny } from "../../util/strings.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
 import { isNodeIdentity } from "./sharing.ts";
@@ -50,7 +56,8 @@ export function containsAny(text: string, secrets: readonly string[]): boolean {
  */
 export class SecretExtractor {
   /** The secrets found so far, by reference. */
-  readonly values = new Map<string, string>();
+  readonly values: Map<string, string>;
+  readonly #in1Password: SecretsByReference;
   readonly #vault: string;
   readonly #known: readonly string[];
   readonly #placeholders: ReadonlyMap<string, string>;
@@ -59,8 +66,16 @@ export class SecretExtractor {
    * @param known - Values that are secret wherever they appear.
    * @param placeholders - The bundle's values. One becomes a reference where its placeholder would
    *   be refused.
+   * @param in1Password - Values that already have a reference.
    */
-  constructor(vault: string, known: readonly string[], placeholders: ReadonlyMap<string, string>) {
+  constructor(
+    vault: string,
+    known: readonly string[],
+    placeholders: ReadonlyMap<string, string>,
+    in1Password: SecretsByReference = new Map(),
+  ) {
+    this.values = new Map(in1Password);
+    this.#in1Password = in1Password;
     this.#placeholders = placeholders;
     this.#vault = vault;
     this.#known = known;
@@ -88,13 +103,48 @@ export class SecretExtractor {
       if (isMisplacedSecret(value, keys))
         return this.#referenceFor(this.#placeholders.get(value) ?? value, path);
       const isSecret = !defaults.has(value) && this.#isSecret(value, path, keys);
-      if (!isSecret) return value;
-      const isManifest = pathsOf("inlineManifests").includes(keys.join("."));
-      return (isManifest && this.#splitManifest(value, path)) || this.#referenceFor(value, path);
+      return isSecret ? this.#hide(value, path, keys.join(".")) : value;
     };
     return new Map(
       [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindInKey(id)] : [])]),
     );
+  }
+
+  /** Returns the reference that stands for a value, if there is one yet. */
+  findReference(value: string): string | undefined {
+    return [...this.values].find(([, known]) => known === value)?.[0];
+  }
+
+  /** Replaces as little of a secret text as its field allows. */
+  #hide(text: string, path: string, field: string): string {
+    return (
+      (takesEmbeddedReferences(field) && this.#embedReferences(text)) ||
+      (pathsOf("inlineManifests").includes(field) && this.#splitManifest(text, path)) ||
+      this.#referenceFor(text, path)
+    );
+  }
+
+  /** Replaces a text's values from 1Password. Undefined if the rest would still hold a secret. */
+  #embedReferences(text: string): string | undefined {
+    if (this.#known.includes(text) || text.includes("op://")) return undefined;
+    const embedded = [...this.#in1Password]
+      .filter(([, value]) => this.#isEmbeddable(value))
+      .sort(([, a], [, b]) => b.length - a.length)
+      .reduce((rest, [name, value]) => rest.replaceAll(value, () => `{{ ${name} }}`), text);
+    // A value may also have matched within a reference.
+    const filled = replaceEmbeddedReferences(embedded, (name) => this.#in1Password.get(name) ?? "");
+    if (embedded === text || filled !== text) return undefined;
+    const rest = replaceEmbeddedReferences(embedded, () => " ");
+    const hasSecret =
+      hasPlainSecret(embedded) ||
+      this.#hasKnownSecret(rest) ||
+      // A secret may be too short to search for, or may have had the replaced value as a part.
+      this.#known.some((secret) => text.includes(secret) && !this.#isEmbeddable(secret));
+    return hasSecret ? undefined : embedded;
+  }
+
+  #isEmbeddable(value: string): boolean {
+    return !isCommon(value) && [...this.#in1Password.values()].includes(value);
   }
 
   #isSecret(value: string, path: string, keys: KeyPath): boolean {
@@ -130,7 +180,9 @@ export class SecretExtractor {
   }
 
   #referenceFor(value: string, path: string): string {
-    for (const [reference, known] of this.values) if (known === value) return reference;
+    registerSecrets([value]);
+    const existing = this.findReference(value);
+    if (existing) return existing;
     // A key or a document's name can be secret too, such as a registry's hostname.
     const publicPath = this.#known
       .filter((secret) => secret.length > 3)
@@ -141,7 +193,6 @@ export class SecretExtractor {
     for (let count = this.values.size + 1; this.values.has(reference); count++)
       reference = `${name}-${count}`;
     this.values.set(reference, value);
-    registerSecrets([value]);
     return reference;
   }
 }

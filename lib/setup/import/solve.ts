@@ -12,6 +12,7 @@ import {
 } from "../../config/machines/patches.ts";
 import { renderConfigs } from "../../config/machines/render.ts";
 import type { Cluster, Node } from "../../config/schema.ts";
+import { withoutValsSyntax } from "../../config/secrets/references.ts";
 import {
   defaultForm,
   documentsWith,
@@ -127,8 +128,8 @@ interface Search extends PatchInputs {
 type Attempt = Solution | { obstacle: string };
 
 async function solveInPlace(search: Search, { directory, files }: OwnPatches): Promise<Attempt> {
-  const references = new Map([...search.extractor.values].map(([name, value]) => [value, name]));
-  const referenceOf = (value: string) => references.get(search.plaintexts?.get(value) ?? value);
+  const referenceOf = (value: string) =>
+    search.extractor.findReference(search.plaintexts?.get(withoutValsSyntax(value)) ?? value);
   const texts = new Map(files.map((path) => [path, search.repositoryFiles.get(path)]));
   const inPlace = readInPlace(directory, texts, search.nodes, search.scoped, referenceOf);
   if ("obstacle" in inPlace) return inPlace;

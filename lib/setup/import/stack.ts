@@ -79,10 +79,9 @@ export async function importStack(
   const inStackFile = new Set(stringsIn(declared));
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
   const hidden = secrets.filter((secret) => !inStackFile.has(secret));
-  const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle));
   // A value from 1Password keeps its reference, and so needs no copy.
   const in1Password = new Map([...(options.plaintexts ?? [])].filter(([key]) => !isEncrypted(key)));
-  for (const [reference, value] of in1Password) extractor.values.set(reference, value);
+  const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle), in1Password);
   const { patches, reused, inPlace, groups, differences, problems } = await findPatches({
     cluster,
     source,
@@ -96,8 +95,8 @@ export async function importStack(
   }).catch((error) => {
     if (!(error instanceof UserError) || !options.secrets?.length) throw error;
     throw new UserError(
-      `${error.message}\nTalos may refuse a reference where a value from a SOPS file or an ` +
-        "ignored file was. To write those values in plain text, add --no-encrypted.",
+      `${error.message}\nTalos may refuse a reference where a value from 1Password, a SOPS ` +
+        "file or an ignored file was. To write those values in plain text, add --no-encrypted.",
     );
   });
   // Solving can move all of a group's values to its nodes.

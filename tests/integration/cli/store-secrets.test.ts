@@ -1,48 +1,21 @@
-/** `phoebe store-secrets`, against an in-memory 1Password. */
+/** `phoebe store-secrets`, with the real SDK and a stand-in for 1Password's service. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { storeSecrets } from "../../../cli/store-secrets.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
 import { sopsDecrypting } from "../../fake-programs.ts";
+import { useOnePassword } from "../../fake-secret-stores.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
-interface Item {
-  readonly title: string;
-  readonly fields: readonly { title: string; value: string }[];
-}
-
-let items: Item[];
-
-vi.mock("@1password/sdk", () => {
-  const responsesOf = ({ title, fields }: Item) =>
-    fields.map((field) => [
-      `op://home/${title}/${field.title}`,
-      { content: { secret: field.value } },
-    ]);
-  const client = {
-    vaults: { list: async () => [{ id: "1", title: "home" }] },
-    items: { list: async () => items, create: async (item: Item) => items.push(item) },
-    secrets: {
-      resolveAll: async (references: string[]) => ({
-        individualResponses: Object.fromEntries(
-          items.flatMap(responsesOf).filter(([reference]) => references.includes(`${reference}`)),
-        ),
-      }),
-    },
-  };
-  const createClient = async ({ auth }: { auth: unknown }) =>
-    auth === "ops_test" ? client : Promise.reject(new Error("invalid token"));
-  return { default: { createClient } };
-});
+let newItems: () => unknown;
 
 beforeEach(() => {
-  items = [];
-  vi.stubEnv("OP_SERVICE_ACCOUNT_TOKEN", "ops_test");
+  const [vault] = useOnePassword({ "op://home/router/password": "unrelated" }).vaults;
+  newItems = () => vault?.items.slice(1);
 });
-afterEach(() => void vi.unstubAllEnvs());
 
 // This version's keys are quick to generate.
 const target = { vault: "home", item: "talos", talosVersion: "v1.6" };
@@ -57,7 +30,7 @@ test("new secrets can be read back by op:// reference, and are never overwritten
 
   await expect(storeSecrets(file, { ...target, item: "other" })).rejects.toThrow("already exists");
   await expect(storeSecrets(`${file}.2`, target)).rejects.toThrow("already exists");
-  expect(items).toHaveLength(1);
+  expect(newItems()).toHaveLength(1);
 });
 
 test("--from decrypts talhelper's SOPS file before storing it in 1Password", async () => {
@@ -79,5 +52,5 @@ test.each([
   await expect(storeSecrets(join(cliProject().root, file), { ...target, item })).rejects.toThrow(
     message,
   );
-  expect(items).toEqual([]);
+  expect(newItems()).toEqual([]);
 });

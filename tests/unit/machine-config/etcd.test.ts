@@ -163,15 +163,18 @@ describe("patches", () => {
 
   test("cannot use the documents before Talos 1.15", () => {
     expect(findFormProblems(member, "v1.15.0")).toEqual([]);
-    expect(findFormProblems(member, "v1.14.1")).toEqual([
-      expect.stringMatching(/EtcdMemberConfig needs Talos v1.15.* Use cluster.etcd/),
+    expect(findFormProblems(member, "v1.14.1")).toMatchObject([
+      { detail: expect.stringMatching(/EtcdMemberConfig needs Talos v1.15.* Use cluster.etcd/) },
     ]);
   });
 
   test("cannot use both forms", () => {
     const legacy = usagesOf("b.yaml", { cluster: { etcd: { extraArgs: {} } } });
     expect(findFormProblems([...member, ...legacy], talos)).toEqual([
-      expect.stringContaining("Replace cluster.etcd.extraArgs with EtcdMemberConfig"),
+      {
+        path: "b.yaml",
+        detail: expect.stringContaining("Replace cluster.etcd.extraArgs with EtcdMemberConfig"),
+      },
     ]);
   });
 
@@ -180,7 +183,10 @@ describe("patches", () => {
     const ca = usagesOf("c.yaml", { kind: "EtcdCAConfig" });
     for (const usages of [deleted, [...member, ...deleted], [...deleted, ...ca]])
       expect(findFormProblems(usages, talos)).toEqual([
-        expect.stringMatching(/^b.yaml: deleting EtcdMemberConfig turns etcd off/),
+        {
+          path: "b.yaml",
+          detail: expect.stringMatching(/^deleting EtcdMemberConfig turns etcd off/),
+        },
       ]);
 
     const legacy = usagesOf("c.yaml", { cluster: { etcd: { extraArgs: {} } } });

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { writeScript } from "../../../../lab/shell.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
+import { onePasswordEnvironment } from "../../../onepassword-service.ts";
 import { git } from "../../../project.ts";
 import { encrypt, type Key, newKey, sopsName, sopsWith } from "../../../sops.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
@@ -248,16 +249,10 @@ test("an ignored patch stays out of git, even behind a link", async () => {
 });
 
 describe("a template's values from 1Password", () => {
-  const moduleOf = (code: string) => `data:text/javascript,${encodeURIComponent(code)}`;
-  const individualResponses = {
-    "op://Home Lab/talos/user": { content: { secret: "hidden-user" } },
-    "op://lab/talos/domain": { content: { secret: "hidden.example" } },
-  };
-  const sdk = moduleOf(`export default { createClient: async () => ({
-    secrets: { resolveAll: async () => (${JSON.stringify({ individualResponses })}) } }) }`);
-  const replaceSdk = moduleOf(`import { registerHooks } from "node:module";
-    registerHooks({ resolve: (name, _, next) => next(name === "@1password/sdk" ? "${sdk}" : name) })`);
-  const login = { OP_SERVICE_ACCOUNT_TOKEN: "ops_test", NODE_OPTIONS: `--import=${replaceSdk}` };
+  const login = onePasswordEnvironment({
+    "op://Home Lab/talos/user": "hidden-user",
+    "op://lab/talos/domain": "hidden.example",
+  });
   const template =
     "USER: {{ op://Home Lab/talos/user }}\nDOMAIN: op://lab/talos/domain # op://a/b/c";
 

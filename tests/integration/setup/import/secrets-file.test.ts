@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { stringify } from "yaml";
+import { writeScript } from "../../../../lab/shell.ts";
 import type { Repository } from "../../../../lib/config/apps/flux/repository.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import type { ImportSource } from "../../../../lib/setup/import/read.ts";
@@ -20,6 +21,7 @@ const talconfig = { "talconfig.yaml": "" };
 async function chooseFrom(files: Record<string, string>) {
   const projectRoot = project(files);
   useFakeSops(projectRoot);
+  writeScript(join(projectRoot, "op"), ["exit 1"]);
   vi.stubEnv("OP_ACCOUNT", undefined).stubEnv("OP_SERVICE_ACCOUNT_TOKEN", undefined);
   const texts = new Map(
     Object.entries(files).map(([path, text]) => [join(projectRoot, path), text]),

@@ -9,9 +9,9 @@ test("a deletion that turns one of Talos's add-ons on says so", async () => {
     configs: [await nodeConfig("c1", "v1.13", installedFrom(installer()))],
   });
   const text = [...files.values()].join("");
-  expect(text).toMatch(/# Keeps Talos's CoreDNS on.*\n +coreDNS:\n +\$patch: delete/);
-  expect(text).toMatch(/# Keeps Talos's kube-proxy on.*\n +disabled:/);
-  expect(text).toMatch(/# Keeps Talos's Flannel on.*\n +cni:/);
+  expect(text).toMatch(/# \[import\] Keeps Talos's CoreDNS on.*\n +coreDNS:\n +\$patch: delete/);
+  expect(text).toMatch(/# \[import\] Keeps Talos's kube-proxy on.*\n +disabled:/);
+  expect(text).toMatch(/# \[import\] Keeps Talos's Flannel on.*\n +cni:/);
 });
 
 test.each([
@@ -50,7 +50,9 @@ test("the default device beside a disk selector is marked as unused", async () =
   const install = { image: installer(), diskSelector: { serial: "A1" } };
   const configs = [await nodeConfig("c1", "v1.13", { machine: { install } })];
   const { files } = await importFixture({ configs });
-  expect([...files.values()].join("")).toContain("disk: /dev/sda # Unused while installDisk");
+  expect([...files.values()].join("")).toContain(
+    "disk: /dev/sda # [import] Unused while installDisk",
+  );
 });
 
 test("extensions under machine.install are left out, with a note", async () => {

@@ -32,3 +32,15 @@ test.each([
   const patches = extractor.extract(new Map([["", { machine }]]), new Map());
   expect(stringsIn(patches.get("")).join()).not.toContain(value);
 });
+
+test.each([
+  ["alone", "user first-word", "user {{ op://lab/a/b }}"],
+  ["beside a password", "user first-word\npassword: other", "op://home/patches/content"],
+  ["within another private value", "user first-word.lan", "op://home/patches/content"],
+])("a file with a value from 1Password %s keeps no secret", (_, content, expected) => {
+  const in1Password = new Map([["op://lab/a/b", "first-word"]]);
+  const known = ["first-word", "first-word.lan"];
+  const extractor = new SecretExtractor("home", known, new Map(), in1Password);
+  const patches = extractor.extract(new Map([["", { content }]]), new Map());
+  expect(patches.get("")).toEqual({ content: expected });
+});

@@ -86,3 +86,12 @@ test("does not offer the patches of another cluster for reuse", () => {
   expect(offered).toContain("patches/global/time.yaml");
   expect(offered.join()).not.toContain("staging");
 });
+
+test.each([
+  ["[import] As another version has worded it.", false],
+  ["Flannel", true],
+])("a stack's patch with the comment %j is offered for reuse: %s", (comment, isOffered) => {
+  const path = "stacks/home/patches/global/a.yaml";
+  const root = project({ [path]: `# ${comment}\nmachine: {}` });
+  expect(listReusableFiles(new Repository(root), "home", []).has(path)).toBe(isOffered);
+});

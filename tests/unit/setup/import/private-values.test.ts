@@ -1,8 +1,8 @@
 /** Which values of a repository an import has to hide. */
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { readPrivateFiles } from "../../../../lib/setup/import/private-values.ts";
-import { useFakeOnePassword, useFakeSops } from "../../../fake-secret-stores.ts";
+import { useFakeSops } from "../../../fake-secret-stores.ts";
 import { project } from "../../../project.ts";
 import { encrypted } from "../../config/secrets/bundle.fixtures.ts";
 
@@ -74,26 +74,4 @@ test.each([
 
 test("a number is private too", async () => {
   expect(await privateValues({}, { "old/a.yaml": "account: 123456" })).toEqual(["123456"]);
-});
-
-describe("a template's reference to 1Password", () => {
-  function valuesOfTemplate(text: string) {
-    const found = { content: { secret: "hidden" } };
-    useFakeOnePassword({ "op://lab/talos/user": found, "op://My Lab/talos/user": found });
-    return privateValues({ "talenv.yaml.tpl": text });
-  }
-
-  test.each([
-    "a: op://lab/talos/user # op://lab/talos/missing",
-    'a: "op://My Lab/talos/user"',
-    "a: {{op://My Lab/talos/user}}",
-  ])("in %s has a private value", async (text) => {
-    expect(await valuesOfTemplate(text)).toEqual(["hidden"]);
-  });
-
-  test("stops the import if it cannot be resolved", async () => {
-    await expect(valuesOfTemplate("a: op://lab/talos/missing")).rejects.toThrow(
-      "Nothing was written",
-    );
-  });
 });
