@@ -30,10 +30,11 @@ export async function awaitAnswer<T>(
 ): Promise<T> {
   const controller = new AbortController();
   const expiry = Promise.withResolvers<never>();
-  const notice = setTimeout(
-    () => showWait(`Waiting up to ${answerMinutes} minutes for ${service}. ${advice}`),
-    silentSeconds * 1000,
-  );
+  let isWaitShown = false;
+  const notice = setTimeout(() => {
+    isWaitShown = true;
+    showWait(`Waiting up to ${answerMinutes} minutes for ${service}. ${advice}`);
+  }, silentSeconds * 1000);
   const deadline = setTimeout(() => {
     hasAbandonedRequest = true;
     expiry.reject(
@@ -41,7 +42,10 @@ export async function awaitAnswer<T>(
     );
   }, answerMinutes * 60_000);
   try {
-    return await Promise.race([request(controller.signal), expiry.promise]);
+    const answer = await Promise.race([request(controller.signal), expiry.promise]);
+    // Pulumi shows a status until the next one replaces it.
+    if (isWaitShown) showWait(`${service} has answered.`);
+    return answer;
   } finally {
     clearTimeout(notice);
     clearTimeout(deadline);

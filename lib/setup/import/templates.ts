@@ -56,10 +56,11 @@ export interface Surroundings {
 export function findTemplates(around: Surroundings): Template[] {
   const { root, name, files, used } = around;
   const patches = [...files].filter(([path, text]) => isTalosFile(around, path, text));
-  const paths = new Set([
-    ...patches.map(([path]) => path),
-    ...listUnignored(root, foldersOf(around)),
-  ]);
+  // In a clone of phoebe, the project's folder is full of examples and tests.
+  const folders = foldersOf(around).filter(
+    (each) => !existsSync(resolve(root, each, "cli/phoebe.mjs")),
+  );
+  const paths = new Set([...patches.map(([path]) => path), ...listUnignored(root, folders)]);
   const templates = [...paths]
     .filter((path) => isInside(`stacks/${name}`, path) || !isAmong(["stacks", ...used], path))
     .flatMap((path) => {
@@ -88,7 +89,10 @@ const topEnvFiles = ":(top,glob)*.env*";
 function listUnignored(root: string, folders: readonly string[]): string[] {
   const paths = existsSync(join(findGitRoot(root), ".git"))
     ? listFiles(root, "--cached", "--others", "--exclude-standard", "--", ...folders, topEnvFiles)
-    : globSync(["**/*", "**/.*"], { cwd: root, exclude: ["**/node_modules"] });
+    : globSync(
+        folders.map((folder) => join(folder, "**/{*,.*}")),
+        { cwd: root, exclude: ["**/node_modules"] },
+      );
   return paths.filter((path) => !path.split("/").includes("node_modules"));
 }
 
@@ -116,7 +120,7 @@ function relevanceOf(around: Surroundings, path: string, text: string): Relevanc
   if (isOfCluster && isTalosFile(around, path, text)) return "input";
   if (foldersOf(around).includes(dirname(path)) && /\.env(rc)?\b/.test(basename(path)))
     return "input";
-  return /^metadata:/m.test(text) ? "unrelated" : "unknown";
+  return /^metadata:|"metadata":/m.test(text) ? "unrelated" : "unknown";
 }
 
 /** The ways to write a reference, which differ in how they show its end. Names may have spaces. */

@@ -9,6 +9,7 @@ import {
   readTemplates,
 } from "../../../../lib/setup/import/templates.ts";
 import { attempt } from "../../../../lib/util/errors.ts";
+import { packageRoot } from "../../../../lib/util/paths.ts";
 import { useOnePassword } from "../../../fake-secret-stores.ts";
 import { git, project } from "../../../project.ts";
 
@@ -64,6 +65,12 @@ test("outside the project, only Talos's files and the repository's .env are read
     "terraform/.env": "A=op://lab/cloud/token",
   };
   expect(referencesOf(files, "phoebe")).toEqual(["op://lab/talos/token", "op://lab/talos/a"]);
+});
+
+test("in a clone of phoebe, its own examples and tests are not read", () => {
+  const files = listReusableFiles(new Repository(packageRoot), "home", []);
+  const around = { root: packageRoot, name: "home", files, oldFiles: [], used: ["talsecret.yaml"] };
+  expect(findTemplates(around)).toEqual([]);
 });
 
 test("all files are read with one login", async () => {
