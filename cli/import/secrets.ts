@@ -41,7 +41,7 @@ export async function readSecrets(
     ? undefined
     : await findSecretsFile(repository, around.name, source, around.used, values);
   const keys = chooseKeyStorage(around.name, source.bundle, declared ?? found?.file, values);
-  assertResolved(unresolved, keys.plaintext && !declared ? "plaintext" : "protected");
+  assertResolved(unresolved, keys.plaintext ? "plaintext" : "protected");
 
   const skipped = summarizeUnresolved(unresolved.filter(({ path }) => path !== keys.source));
   for (const { path, detail } of skipped)

@@ -20,7 +20,7 @@ export type SecretsByReference = ReadonlyMap<string, string>;
 export type ReferenceResult = { value: string } | { problem: string };
 
 /**
- * Turns the spelling of vals, `ref+op://…` with an optional `+` at its end, into that of 1Password.
+ * Turns the spelling of vals, `ref+op://…` with an optional final `+`, into that of 1Password.
  * Any other text is returned unchanged.
  *
  * @see https://github.com/helmfile/vals#expression-syntax
@@ -57,9 +57,13 @@ export const replaceEmbeddedReferences = (text: string, replace: (reference: str
 /** Matches the path of a machine config's field that holds a file or an inline manifest. */
 export const fileField = /(^|\.)(contents?|manifest)$/;
 
-/** Whether a field may have embedded references: a file, a manifest or a service's variable. */
+/**
+ * Whether a field may have embedded references: a file, a manifest or a service's variable.
+ *
+ * @param path - Either within its document, or after the document's kind and without list indexes.
+ */
 export const takesEmbeddedReferences = (path: string) =>
-  fileField.test(path) || /(^|\.)environment(\[\d+\])?$/.test(path);
+  fileField.test(path) || /^(environment\[\d+\]|[A-Z]\w+\.environment)$/.test(path);
 
 /** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
 export function withoutSopsMetadata(text: string): string {

@@ -58,12 +58,14 @@ export function chooseKeyStorage(
       notes: [{ path, detail, isInformation: true }],
     };
   }
-  if (values.size === 0 || toWholeFile || missing.length === 0)
+  if (values.size === 0 || toWholeFile)
     return { source: ignoredFile, files: [], plaintext: bundle, notes: [] };
 
   const detail =
-    `has ${missing.length < keys.length ? missing.join(", ") : "the cluster's keys"} in plain ` +
-    "text, because none of your references to 1Password has the same value as the nodes";
+    missing.length === 0
+      ? "now only refers to 1Password. Delete any .bak file beside it once a preview works"
+      : `has ${missing.length < keys.length ? missing.join(", ") : "the cluster's keys"} in plain ` +
+        "text, because none of your references to 1Password has the same value as the nodes";
   // A later import recognizes the file by the cluster's ID.
   const plaintext = { ...referring, cluster: { ...referring.cluster, id: bundle.cluster.id } };
   return { source: ignoredFile, files: [], plaintext, notes: [{ path: ignoredFile, detail }] };

@@ -24,7 +24,7 @@ import { valueAt } from "../../util/values.ts";
 import { withoutAnchors } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
 
-/** Starts each comment that the import writes, so that a later import can tell it from the user's. */
+/** Starts each comment that the import writes, to tell it from the user's. */
 export const generatedTag = "[import]";
 
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */

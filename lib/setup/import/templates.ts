@@ -229,7 +229,7 @@ export function assertResolved(
       "phoebe has to read those values to leave them there. It cannot resolve the references in:",
       ...summarizeUnresolved(obstacles).map(({ path, detail }) => `  ${path}: ${detail}`),
       "Fix that, or comment out the references that this cluster does not use, and import again.",
-      "With --no-encrypted, the import may instead write the cluster's keys to a plaintext file that",
+      "With --no-encrypted, the import may write the cluster's keys to a plaintext file that",
       "git ignores, and other private values into the patches.",
     ].join("\n"),
   );

@@ -117,6 +117,15 @@ test("only a key that differs in 1Password is written, to the ignored file", asy
   expect(await validate()).toContain("readable and complete");
 });
 
+test("a second import replaces an earlier plaintext copy with references", async () => {
+  const { root, runImport } = repositoryWith({ ".env": dotenv }, vault);
+  await runImport("--no-encrypted");
+  expect((await runImport()).stdout).toContain("now only refers to 1Password");
+  expect(readFileSync(join(root, "stacks/home/talsecret.yaml"), "utf8")).not.toContain(
+    bundle.certs.os.key,
+  );
+});
+
 test("without a login, the import says so once, and writes plain text only if told to", async () => {
   const { root, runImport } = repositoryWith({ "a.sh": dotenv, "b.sh": dotenv });
   expect((await runImport()).stderr).toContain("a.sh, b.sh: 1Password needs a login");

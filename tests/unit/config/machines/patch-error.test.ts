@@ -3,7 +3,7 @@ import { PatchError, refusedPatchesOf } from "../../../../lib/config/machines/pa
 import { ErrorCollector } from "../../../../lib/util/config-error.ts";
 import { attempt, UserError } from "../../../../lib/util/errors.ts";
 
-test("collected and wrapped errors list the refused patches, and not those that they quote", async () => {
+test("wrapped errors list the refused patches, and not those that they quote", async () => {
   const errors = new ErrorCollector();
   for (const path of ["a.yaml", "b.yaml"])
     await errors.collectAsync(

@@ -85,6 +85,7 @@ test("a reference can be a part only of a patch's file or manifest", () => {
     { reference: "op://a/b/c" },
   ]);
   expect(() => referencesInPatch("a.yaml", `hostname: ${part}`)).toThrow("entire value");
+  expect(() => referencesInPatch("a.yaml", `labels:\n  environment: ${part}`)).toThrow("entire");
   expect(() => referencesIn("a.yaml", `content: ${part}`)).toThrow("entire value");
 });
 
