@@ -22,7 +22,12 @@ spec: { chartRef: { kind: OCIRepository, name: ${name} }, values: ${values} }
 /** Imports one node in a repository with some files. Helm is not installed. */
 async function importIn(files: Record<string, string>, cluster: object) {
   const { text } = await nodeConfig("c1", "v1.13", { cluster });
-  const { root, run } = cliProject({ "Pulumi.home.yaml": undefined, "c1.yaml": text, ...files });
+  const { root, run } = cliProject({
+    "Pulumi.home.yaml": undefined,
+    "talsecret.yaml": undefined,
+    "c1.yaml": text,
+    ...files,
+  });
   git(root, "init", "--quiet");
   const { stdout, stderr, exitCode } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
   expect(exitCode, stderr).toBe(0);

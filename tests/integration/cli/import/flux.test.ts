@@ -10,6 +10,7 @@ test("an import in a Flux repository declares the releases that its helmfile lis
   const config = await nodeConfig("c1", "v1.13", { machine: { install: { image: installer() } } });
   const { root, run } = cliProject({
     "Pulumi.home.yaml": undefined,
+    "talsecret.yaml": undefined,
     "c1.yaml": config.text,
     "bootstrap/helmfile.yaml": "releases: [{ name: greeter, namespace: tools }]",
     // An OCIRepository with the tag 1.2.3, and a HelmRelease that uses it.
