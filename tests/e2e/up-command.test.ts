@@ -214,4 +214,14 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     expect(await terminal.ended()).toMatchObject({ exitCode: 1 });
     expect(await lab.machine("up-c1")).toMatchObject({ boots });
   });
+
+  await step("a cluster that is switched off passes neither a drift check nor a run", async () => {
+    await lab.configure({ nodeTimeout: 60 });
+    await lab.power("up-c1", "off");
+    const check = await lab.spawn("pulumi", ["preview", "--expect-no-changes", "-s", "lab"]);
+    expect(check.all).toMatch(/cannot be ruled out.*phoebe status --stack lab/);
+    const run = await lab.spawn("phoebe", ["up", "--yes"]);
+    expect(run.all).toMatch(/\[outage] no node can be reached.*connection/s);
+    expect([check.failed, run.failed]).toEqual([true, true]);
+  });
 });
