@@ -130,7 +130,7 @@ function presume(
   const preview = confirmed.at(-1);
   const hasExisted = snapshot !== "none" || [...observed.nodes.values()].some(mayHaveJoined);
   const isNew = preview ? preview.bootstraps : !hasExisted;
-  if (isNew) return "is being created";
+  if (isNew) return "may be a new machine";
   // A fresh checkout, as in CI, cannot know whether an earlier run has begun the planned work.
   const disrupts = exceeds(preview?.nodes[hostname] ?? "none", "live");
   return disrupts && !context.memo.read() ? "may have an unfinished change" : undefined;

@@ -163,7 +163,7 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
       /signal: killed: running "phoebe step":\s*\n\s*\n/,
     );
     expect(all).toMatch(/^Outputs:\n {4}kubeconfig *: \[secret\]$/m);
-    expect(all).toMatch(/Still cordoned: data-w1\..*\s+To resume, run pulumi up again/);
+    expect(all).toMatch(/Still cordoned: data-w1\..*\s+To resume, run pulumi up --stack lab again/);
     expect((await lab.nodeStatuses())["data-w1"]).toContain("cordoned");
     watcher.kill("SIGINT");
     expect((await watcher).exitCode).toBe(130);

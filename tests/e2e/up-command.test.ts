@@ -155,7 +155,7 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     const { exitCode, text } = await confirmAfter(lab, () =>
       lab.write(patch, "machine: { nodeLabels: { zone: b } }\n"),
     );
-    expect(text).toMatch(/It affects node up-c1\..*run phoebe up again/s);
+    expect(text).toMatch(/It affects node up-c1\..*run\s+phoebe\s+up\s+--stack\s+lab/s);
     expect(exitCode).toBe(1);
   });
 
@@ -192,7 +192,7 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     await terminal.shows(/up-c1 +rebooting/);
     terminal.type("\x03");
     const { exitCode, text } = await terminal.ended();
-    expect(text).toMatch(/up-c1 +interrupted.*To resume, run phoebe up again\./s);
+    expect(text).toMatch(/up-c1 +interrupted.*To resume, run phoebe up --stack lab again\./s);
     expect(text).not.toMatch(/error:|connection refused/);
     expect(exitCode).toBe(130);
     await expectNoLockAndNoProcess(lab);

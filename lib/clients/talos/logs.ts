@@ -19,6 +19,8 @@ const isExit = (line: string) =>
 
 /** A program's last error. In a log of an unknown format, that is its last line. */
 export function findLastError(log: string): string | undefined {
+  const exit = findExit(log);
+  if (exit) return exit.error;
   const lines = linesOf(log).filter((line) => line.trim() !== "");
   const last = lines.findLast(
     (line) => isExit(line) || (structuredRecord.test(line) && structuredError.test(line)),

@@ -17,7 +17,7 @@ import { findEtcdOutage, findStoppedMembers } from "../plan/etcd-faults.ts";
 import { StopError } from "../stop/error.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import type { Stop } from "../stop/stop.ts";
-import { kindOf, withRemedies } from "../stop/stop.ts";
+import { kindOf } from "../stop/stop.ts";
 import { findSnapshotToAdvise } from "./snapshot.ts";
 
 /**
@@ -88,13 +88,10 @@ async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boo
   return failures.some(({ component }) => component === "etcd" || component === "boot");
 }
 
-/**
- * Adds the diagnosis of etcd to a stop that etcd may have caused. An alarm replaces a stop that blames
- * the Kubernetes API.
- */
+/** Adds the diagnosis of the control plane to a stop that the control plane may have caused. */
 export async function withEtcdDiagnosis(context: ReadContext, stop: Stop): Promise<Stop> {
   const topics = ["unreachable", "unhealthy", "api", "etcd", "peers", "regression"];
-  if (!topics.includes(kindOf(stop).topic ?? "")) return stop;
+  if (stop.code !== "blocked" && !topics.includes(kindOf(stop).topic ?? "")) return stop;
   const observed = await observe(context, context.cluster.controlPlane);
   const etcd = await readEtcdSymptoms(context, observed);
   const outage = findEtcdOutage(etcd, findSnapshotToAdvise(context));
@@ -103,5 +100,14 @@ export async function withEtcdDiagnosis(context: ReadContext, stop: Stop): Promi
   const remedies = findings.flatMap((finding) => finding.remedies);
   if (outage?.check === "etcd-alarm" && stop.code === "api-unavailable")
     return { ...stop, code: "etcd-alarm", facts, remedies };
-  return withRemedies({ ...stop, facts: [...facts, ...(stop.facts ?? [])] }, remedies);
+
+  const lacksApi = stop.code === "nodes-not-ready" && observed.api.state === "unknown";
+  // A reinstalled node could not join during an outage.
+  const own = stop.remedies?.filter(({ action }) => !outage || action !== "reinstall") ?? [];
+  return {
+    ...stop,
+    code: lacksApi ? "api-unavailable" : stop.code,
+    facts: [...facts, ...(stop.facts ?? [])],
+    remedies: [...own, ...remedies],
+  };
 }

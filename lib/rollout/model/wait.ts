@@ -83,7 +83,11 @@ export async function waitFor<T>(
     const cause = [...explanation.lines, result.message].join("; ");
     const waited = { what, seconds: elapsed };
     const stop = timeoutStopOf({ code, waited, facts: explanation.lines }, result, options);
-    if (!(await isWorthWaiting(stop, timeoutSeconds - elapsed))) throw new TimeoutError(stop);
+    if (!(await isWorthWaiting(stop, timeoutSeconds - elapsed)))
+      throw new TimeoutError({
+        ...stop,
+        waited: { ...waited, endedEarly: elapsed < timeoutSeconds },
+      });
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
     const notice = noticeFor(reason, () => stop);

@@ -73,7 +73,7 @@ export function findMissingQuorum(
 
 /** The errors with which etcd 3.7, bbolt 1.5 and Raft reject a member's files. */
 const dataErrors = [
-  /crc mismatch|max entry size limit exceeded/,
+  /crc mismatch|max entry size limit exceeded|cannot parse invalid wire-format data/,
   /wal: (file not found|file sequence numbers|snapshot (not found|mismatch))/,
   /failed to find database snapshot file|found data inconsistency/,
   /invalid database|checksum error|file size too small/,

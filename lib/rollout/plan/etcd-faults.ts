@@ -81,12 +81,16 @@ function findMissingMembers(etcd: EtcdSymptoms, snapshot: string | undefined) {
   const missing = etcd.members.filter(({ state }) => state in faults);
   if (etcd.hasLeader || 2 * missing.length < etcd.members.length) return undefined;
   // Silent members may have a quorum that this computer cannot reach, and blank machines may be new
-  // nodes. So a member that answers has to show that it does not work.
+  // nodes. So a member that answers has to show that it does not work, unless no member has data
+  // although there is a snapshot.
   const stopped = membersIn(etcd, "damaged", "disk full", "failed", "awaits time");
   const silent = hostnamesOf(membersIn(etcd, "silent"));
   const mayHaveQuorum = 2 * silent.length > etcd.members.length;
-  if (membersIn(etcd, "leaderless").length === 0 && (stopped.length === 0 || mayHaveQuorum))
-    return undefined;
+  const isCertain =
+    membersIn(etcd, "leaderless").length > 0 ||
+    (stopped.length > 0 && !mayHaveQuorum) ||
+    (snapshot !== undefined && membersIn(etcd, "blank", "empty").length === etcd.members.length);
+  if (!isCertain) return undefined;
 
   const causes = describeFaults(missing);
   const restore = adviseRestore(etcd, snapshot);

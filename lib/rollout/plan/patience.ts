@@ -4,7 +4,7 @@
  * unfinished, or a node that reports that it boots. Otherwise it stops after about a minute.
  */
 
-import { isFailing } from "../model/conditions.ts";
+import { failing, isFailing } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { generationOf, isNewNode, isUnverified } from "../model/node-state.ts";
@@ -15,7 +15,7 @@ import { type EtcdSymptoms, membersIn } from "../observe/symptoms.ts";
 export const briefWaitSeconds = 60;
 
 /** Why a node is expected to answer, or to start working. */
-export type Expectation = "is being created" | "may have an unfinished change" | "is booting";
+export type Expectation = "may be a new machine" | "may have an unfinished change" | "is booting";
 
 /**
  * Whether this computer has disrupted the cluster so recently that a node may still be rebooting. A
@@ -35,13 +35,16 @@ export function expectationOf(
   if (isBooting(node, observed, etcd)) return "is booting";
   if (observed.api.state !== "ready") return undefined;
   const kubeNode = nodeObjectOf(observed, node);
-  if (!kubeNode || (node.generation ?? 0) > generationOf(kubeNode)) return "is being created";
+  if (!kubeNode || (node.generation ?? 0) > generationOf(kubeNode)) return "may be a new machine";
   if (isUnverified(kubeNode)) return "may have an unfinished change";
   const answers = observed.nodes.get(node.hostname)?.state === "configured";
-  return answers && isNewNode(kubeNode) ? "is being created" : undefined;
+  return answers && isNewNode(kubeNode) ? "may be a new machine" : undefined;
 }
 
-/** Talos stays in the stage `booting` if a service cannot start, or if etcd finds no quorum. */
+/**
+ * Whether a node reports that it is on its way up. Talos's stage `booting` alone does not show that: the
+ * stage lasts if a service cannot start or etcd finds no quorum, and ends before the API server starts.
+ */
 function isBooting({ hostname }: NodeRef, { nodes }: Observed, etcd: EtcdSymptoms | undefined) {
   const machine = nodes.get(hostname);
   if (machine?.state === "unreachable") return machine.isRestarting;
@@ -49,8 +52,16 @@ function isBooting({ hostname }: NodeRef, { nodes }: Observed, etcd: EtcdSymptom
   const { installation, conditions } = machine.details;
   if (installation) return true;
   const stuck = membersIn(etcd, "damaged", "disk full", "failed", "leaderless");
+  const startsApiServer =
+    etcd?.hasLeader &&
+    !isFailing(conditions, "ServiceHealthy", "kubelet") &&
+    // A condition without a part says that Talos lists no pod yet.
+    failing(conditions).some(
+      ({ type, subject: { part = "kube-apiserver" } }) =>
+        type === "StaticPodReady" && part === "kube-apiserver",
+    );
   return (
-    isFailing(conditions, "MachineRunning") &&
+    (isFailing(conditions, "MachineRunning") || startsApiServer) &&
     !isFailing(conditions, "ComponentsStart") &&
     !stuck.some((member) => member.hostname === hostname)
   );

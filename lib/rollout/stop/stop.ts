@@ -37,7 +37,12 @@ export interface Stop {
   /** A value for the headline besides the nodes, such as a version. */
   readonly about?: string;
   /** For a wait that has timed out. `what` completes "waiting for …". */
-  readonly waited?: { readonly what: string; readonly seconds: number };
+  readonly waited?: {
+    readonly what: string;
+    readonly seconds: number;
+    /** Whether the wait has ended before its timeout, because no answer could be expected. */
+    readonly endedEarly?: boolean;
+  };
   /** What was observed, with the most important fact first. A fact holds no advice. */
   readonly facts?: readonly string[];
   /** Remedies in addition to those that the catalog has for the code. */

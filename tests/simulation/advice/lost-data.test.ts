@@ -99,6 +99,21 @@ test("disks that are lost during a run lead to a restore in its last error", asy
   );
 });
 
+test.each([
+  ["the only member", 1, "restore"],
+  ["one member, while another is off", 3, "bring-back"],
+])("a blank disk of %s is diagnosed in the last error", async (_, controlPlane, action) => {
+  const sim = await Simulation.running({ controlPlane });
+  sim.wipe("c1");
+  if (controlPlane > 1) sim.inject("powerOff", "c2");
+  sim.wait(300);
+  await sim.preview();
+  for (const run of [await sim.confirm(), await sim.up()]) {
+    expect(actionsOf(run)).toContain(action);
+    expect(run.error).not.toContain("generation");
+  }
+});
+
 describe("the alarm CORRUPT", () => {
   async function alarmedCluster(controlPlane: number) {
     const sim = await Simulation.running({ controlPlane });

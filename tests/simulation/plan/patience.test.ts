@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { Simulation } from "../simulation.ts";
 import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
-import { converge, expectSuccess, rewriteTalos } from "../support/helpers.ts";
+import { converge, expectFailed, expectSuccess, rewriteTalos } from "../support/helpers.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 import type { RunResult } from "../support/user.ts";
 
@@ -20,7 +20,7 @@ function expectEarlyStop({ outcome, seconds, error }: RunResult): void {
   expect(outcome).not.toBe("succeeded");
   expect(seconds).toBeLessThan(150);
   expect(error).toContain("connection");
-  expect(error).not.toMatch(/bootstrap|erases/);
+  expect(error).not.toMatch(/bootstrap|erases|Timed out|nodeTimeout/);
 }
 
 describe.each<[string, (sim: Simulation) => void]>([
@@ -122,4 +122,25 @@ test.each([1, 3])("one of %i members that reports that it boots is waited for", 
   );
   if (size > 1) sim.stack.patch("needsReboot", "c1");
   expect((await converge(sim)).seconds).toBeGreaterThan(300);
+});
+
+test("an API server that starts minutes after its node has booted is waited for", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1 });
+  const { apiServer } = sim.machine("c1");
+  const follow = apiServer.follow.bind(apiServer);
+  apiServer.follow = () => follow(false, 0);
+  sim.cluster.reconcile();
+  sim.later(200, () => {
+    apiServer.follow = follow;
+    sim.cluster.reconcile();
+  });
+  await converge(sim);
+});
+
+test("a config that was rolled back is no reason to wait", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+  sim.stack.patch("crashKubelet", "w1");
+  expectFailed(await sim.up(), ["rolled-back"]);
+  cutOff(sim);
+  expectEarlyStop(await sim.up());
 });

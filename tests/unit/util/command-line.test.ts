@@ -1,10 +1,19 @@
 import { execFileSync } from "node:child_process";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { parsePulumiOptions } from "../../../lib/clients/pulumi-process.ts";
 import { commandLine, recordInvocation } from "../../../lib/util/command-line.ts";
 import { projectRoot } from "../../../lib/util/paths.ts";
 
-afterEach(() => recordInvocation({}));
+afterEach(() => {
+  vi.unstubAllEnvs();
+  delete process.env.PHOEBE_INVOCATION;
+});
+
+test("a stack that a variable has selected is repeated too", () => {
+  vi.stubEnv("PULUMI_STACK", "staging");
+  recordInvocation({ subcommand: "status" });
+  expect(commandLine("restore")).toBe("phoebe restore --stack staging");
+});
 
 test.each([
   [{}, "up", "pulumi up"],
