@@ -1,6 +1,7 @@
 /** Upgrades over storage that is slightly broken, and stays so. Rebuilds are always awaited. */
 
 import { describe, expect, test } from "vitest";
+import { headlineOf } from "../../../lib/rollout/stop/stop-text.ts";
 import { runWithAdvice } from "../generated/advice.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
@@ -258,7 +259,7 @@ describe.each([
   test("after c2's upgrade, reverting the upgrade repairs the replica", async () => {
     const { sim } = await halted();
     revert(sim);
-    expect(await previewText(sim)).not.toContain("changes no healthy node");
+    expect(await previewText(sim)).not.toContain(headlineOf({ code: "would-stop" }));
     await converge(sim);
   });
 
