@@ -26,7 +26,7 @@ test("a lost quorum is restored, and a lost node is replaced", async () => {
       await expect.poll(status, { timeout: 300_000, interval: 5000 }).toMatch(advice);
       const file = (await lab.run("phoebe", "backup")).trim();
       await lab.run("phoebe", "restore", file, "--yes");
-      await lab.run("pulumi", "up", "--refresh", "--yes");
+      await lab.run("pulumi", "up", "--refresh", "--run-program", "--yes");
       await lab.expectHealthy();
       expect(await lab.kubectl("get", "configmaps")).toContain("newer-than-any-snapshot");
     },

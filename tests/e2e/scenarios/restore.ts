@@ -70,7 +70,7 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
 
     const before = await lab.machines();
-    await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
+    await lab.run("pulumi", "up", "--refresh", "--run-program", "--yes", "--skip-preview");
     expect(await lab.machines()).toEqual(before);
     await lab.expectEmptyPreview();
   });

@@ -51,7 +51,8 @@ export async function verifyReleases(lab: Lab): Promise<void> {
     await helm("uninstall", "coredns");
     await lab.kubectl("delete", "secret/login", "--namespace=kube-system");
     await expectStatus(/coredns +- +managed +missing/);
-    expect(await lab.run("pulumi", "up", "--refresh", "--yes", "--non-interactive")).toMatch(
+    const options = ["--refresh", "--run-program", "--yes", "--non-interactive"];
+    expect(await lab.run("pulumi", "up", ...options)).toMatch(
       /missing from the cluster: release kube-system\/coredns, Secret\/kube-system\/login/,
     );
     await lab.expectHealthy();

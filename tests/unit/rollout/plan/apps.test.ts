@@ -21,7 +21,9 @@ test.each([
   const { releases, findings } = planFor(recorded);
   expect(releases).toEqual([]);
   expect(findings).toHaveLength(1);
-  expect(findings[0]?.message).toMatch(/coredns.*flux-system\/git.*pulumi up --refresh/);
+  expect(findings[0]?.message).toMatch(
+    /coredns.*flux-system\/git.*pulumi up --refresh --run-program/,
+  );
 });
 
 test("a new app is not taken for a deleted one", () => {

@@ -1,0 +1,27 @@
+/** A refresh has to run the program, because the node in the stored kubeconfig may be down. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { refreshCommandLine } from "../../../lib/util/command-line.ts";
+import { cliProject } from "./phoebe.ts";
+
+test.each([
+  ["preview --refresh", ["preview"]],
+  ["up --refresh --yes", ["preview", "up"]],
+])("phoebe %s lets each of Pulumi's refreshes run the program", async (command, expected) => {
+  const pulumi = 'if [ "$1" = stack ]; then echo "{}"; else echo "$@" >>calls; fi';
+  const { root, run } = cliProject({}, { pulumi });
+  await run(...command.split(" "), "--stack", "home");
+  const calls = readFileSync(join(root, "calls"), "utf8");
+  expect(calls.match(/^\w+(?= .*--refresh --run-program)/gm), calls).toEqual(expected);
+});
+
+test.each([
+  [{}, "pulumi up --refresh --run-program"],
+  [{ subcommand: "restore", stack: "home" }, "pulumi up --stack home --refresh --run-program"],
+  [{ subcommand: "preview", stack: "home" }, "phoebe up --stack home --refresh"],
+])("after the command %j, the advised refresh is %s", (invocation, expected) => {
+  vi.stubEnv("PHOEBE_INVOCATION", JSON.stringify(invocation));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(refreshCommandLine()).toBe(expected);
+});
