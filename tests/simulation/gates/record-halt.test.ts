@@ -13,7 +13,7 @@ async function findPausable(sim: Simulation): Promise<string[]> {
   const remedies = [{ action: "pause", hostnames: ["w1", "w2"] }] as const;
   const work = throwing(new StopError({ code: "peer-down", remedies }));
   const { stop } = await answerOf(sim, (context) =>
-    haltingOnDamage(context, { peers }, work).catch((error: StopError) => error),
+    haltingOnDamage<never>(context, { peers }, work).catch((error: StopError) => error),
   );
   return remediesOf(stop).flatMap((remedy) => (remedy.action === "pause" ? remedy.hostnames : []));
 }

@@ -62,7 +62,10 @@ describe.each([
     const w2: KubernetesNode = {
       metadata: { name: "w2" },
       spec: {},
-      status: { conditions: [{ type: "Ready", status }] },
+      status: {
+        nodeInfo: { bootID: "1", kubeletVersion: "v1.37.3" },
+        conditions: [{ type: "Ready", status }],
+      },
     };
     const { stuckAt } = judgeWorkload(
       { kind: "DaemonSet", object, pods: [onW1, onW2], outdated: [onW1, ...outdatedOnW2] },
