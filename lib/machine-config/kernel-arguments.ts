@@ -75,16 +75,25 @@ const installerArguments = [
   // Copied from the running command line.
   "talos.config siderolink.api talos.events.sink talos.logging.kernel em.events_url net.ifnames",
   "talos.auditd.disabled talos.dashboard.disabled module.sig_enforce",
-  // From the platform, or from a board's overlay.
-  "talos.platform console earlyprintk sysctl.kernel.kexec_load_disabled",
+  // From the metal platform.
+  "talos.platform console=tty0 console=ttyS0 console=ttyAMA0",
   // Talos's defaults.
   "init_on_alloc=1 slab_nomerge pti=on consoleblank=0 nvme_core.io_timeout=4294967295",
   "printk.devkmsg=on selinux=1 proc_mem.force_override=never",
 ].flatMap((line) => line.split(" "));
 
+/** What another platform, or a board's overlay, may add to `installerArguments`. */
+const hardwareArguments = ["console", "earlyprintk", "sysctl.kernel.kexec_load_disabled"];
+
 /** Whether an argument that a node has may outlast an upgrade in which `grubIgnoresSchematic`. */
-export const mayOutlastUpgrade = (argument: string) =>
-  installerArguments.includes(argument) || installerArguments.includes(argumentNameOf(argument));
+export function mayOutlastUpgrade(
+  argument: string,
+  image: { readonly platform?: string; readonly overlay?: string },
+): boolean {
+  const isPlainMetal = image.platform === "metal" && !image.overlay;
+  const supplied = [...installerArguments, ...(isPlainMetal ? [] : hardwareArguments)];
+  return supplied.includes(argument) || supplied.includes(argumentNameOf(argument));
+}
 
 /** The edit that makes GRUB use the schematic's arguments from the next upgrade on. */
 export const grubEdit =

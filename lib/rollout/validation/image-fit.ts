@@ -117,9 +117,10 @@ function checkIgnoredArguments(
   const wanted = [...inSchematic, ...configArgumentsOf(node.machineConfig)];
   // Before v1.13, an upgrade also installs the arguments in the active config.
   const kept = isOlder(machine.talosVersion, "v1.13.0") ? configArgumentsOf(machine.active) : [];
+  const image = { platform: machine.details?.platform, overlay: overlayIn(node.schematic) };
   const lost = splitArguments(boot.commandLine).filter(
     (argument) =>
-      wanted.includes(argument) && !kept.includes(argument) && !mayOutlastUpgrade(argument),
+      wanted.includes(argument) && !kept.includes(argument) && !mayOutlastUpgrade(argument, image),
   );
   const missing = new Set([...lost, ...missingFrom(boot.commandLine, inSchematic)]);
   if (missing.size === 0) return [];

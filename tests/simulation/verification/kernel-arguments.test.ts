@@ -143,6 +143,24 @@ describe("an argument from the machine config", () => {
     },
   );
 
+  test.each(["console=ttyS1,115200", "sysctl.kernel.kexec_load_disabled=1"])(
+    "such as %s is not lost where no board or cloud supplies it",
+    async (argument) => {
+      const sim = await smallCluster({ patches: [inConfig(argument)] });
+      sim.stack.talosVersion = "v1.14.2";
+      expectRefused(await sim.up(), "kernel-arguments", "check/kernel-arguments/c1");
+    },
+  );
+
+  test.each([
+    ["console=ttyS0", "plain"],
+    ["console=ttyAMA0,115200", "board"],
+  ])("such as %s may come from the installer of the image %s", async (argument, schematicId) => {
+    const sim = await smallCluster({ patches: [inConfig(argument)], stack: { schematicId } });
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await sim.up()).error).toBe("");
+  });
+
   test("holds no upgrade up if Talos preserves it", async () => {
     const sim = await smallCluster({ patches: [inConfig("net.ifnames=0")] });
     sim.stack.schematicId = "oldLinkNames";
