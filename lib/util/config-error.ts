@@ -32,9 +32,14 @@ export class ConfigError extends UserError {
 /** Matches the `:password@` of a URL in JSON, even of an invalid URL, but not an image's digest. */
 const urlPassword = /:(?!\/\/)(?:\\.|[^"\\])*@(?!sha256:)/g;
 
+/** Matches a URL's login that has no password, and so may be a token. */
+const urlToken = /(?<=https?:\/\/)[^:/"]+(?=@)/g;
+
 function formatProblem({ path, value, detail }: Problem): string {
   if (value === undefined) return `  ${path}: ${detail}`;
-  const shown = JSON.stringify(value).replace(urlPassword, `:${redacted}@`);
+  const shown = JSON.stringify(value)
+    .replace(urlPassword, `:${redacted}@`)
+    .replace(urlToken, redacted);
   return `  ${path}: ${truncate(shown, maxValueLength)}: ${detail}`;
 }
 

@@ -98,6 +98,11 @@ describe("a factory with a login is unsupported", () => {
     expect(read).toThrow(/ada:\(redacted\)@f.*needs a login/);
   });
 
+  test("and a token in place of the user's name is not printed", () => {
+    const settings = { ...defaultSettings, imageFactoryUrl: "https://hunter2@f.example" };
+    expect(() => parseCluster(settings)).toThrow('"https://(redacted)@f.example"');
+  });
+
   test("and so is the owner that it adds to a schematic", () => {
     expect(() => parseSchematic("s.yaml", "owner: ada")).toThrow("with a login");
   });
