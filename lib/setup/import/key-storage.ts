@@ -58,8 +58,14 @@ export function chooseKeyStorage(
       notes: [{ path, detail, isInformation: true }],
     };
   }
-  if (values.size === 0 || toWholeFile)
-    return { source: ignoredFile, files: [], plaintext: bundle, notes: [] };
+  const plainCopy = { source: ignoredFile, files: [], plaintext: bundle, notes: [] };
+  if (values.size === 0) return plainCopy;
+  if (toWholeFile) {
+    const detail =
+      "has keys in plain text that 1Password has too. Set phoebe:secrets to a new file that " +
+      `contains only ${toWholeFile}, and delete this file once a preview works`;
+    return { ...plainCopy, notes: [{ path: ignoredFile, detail }] };
+  }
 
   const detail =
     missing.length === 0

@@ -1,5 +1,6 @@
 /** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
 
+import { isIPv6 } from "node:net";
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import {
   copyableValuesOf,
@@ -31,6 +32,14 @@ const secretPaths = [
 
 const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 
+/** Whether a value is an IPv6 address or subnet in a field that Talos parses as it reads a patch. */
+const isParsedIpv6 = (value: string, keys: KeyPath) =>
+  isIPv6(value.replace(/\/\d+$/, "")) &&
+  /^[A-Z].*\.(address|gateway|destination|source|subnet|except|allowedIPs)$/.test(keys.join("."));
+
+/** Captures the value of `NAME=value`, unless it is a switch such as `1`, `off` or `true`. */
+const variableValue = /^[A-Z][A-Z\d_]*=(?!true$|false$)(.{4,})$/;
+
 const withoutLayout = (text: string) => text.trim().replace(/\s+/g, " ");
 
 /** Lists the ways in which a template commonly writes a value. */
@@ -42,12 +51,16 @@ const spellingsOf = (secret: string) => [
 
 /**
  * Whether a text has one of the secrets, even indented or encoded. A short one, such as admin, must
- * be the whole text.
+ * be the whole text, or a variable's whole value.
  */
 export function containsAny(text: string, secrets: readonly string[]): boolean {
   const flattened = withoutLayout(text);
   const spellings = secrets.filter((secret) => secret.trim().length > 5).flatMap(spellingsOf);
-  return secrets.includes(text) || spellings.some((spelling) => flattened.includes(spelling));
+  const wholeValues = [text, variableValue.exec(text)?.[1]];
+  return (
+    secrets.some((secret) => wholeValues.includes(secret)) ||
+    spellings.some((spelling) => flattened.includes(spelling))
+  );
 }
 
 /**
@@ -152,7 +165,7 @@ export class SecretExtractor {
     if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
     // phoebe has to read a node's hostname and disk without any secrets.
     if (isNodeIdentity(keys, value)) return false;
-    if (portOrAddress.test(value))
+    if (portOrAddress.test(value) || isParsedIpv6(value, keys))
       return anywhere.takesAnyText.test(path) && this.#hasKnownSecret(value);
     return seemsToContainSecret(value) || this.#hasKnownSecret(value);
   }

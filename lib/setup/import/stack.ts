@@ -96,7 +96,8 @@ export async function importStack(
     if (!(error instanceof UserError) || !options.secrets?.length) throw error;
     throw new UserError(
       `${error.message}\nTalos may refuse a reference where a value from 1Password, a SOPS ` +
-        "file or an ignored file was. To write those values in plain text, add --no-encrypted.",
+        "file or an ignored file was. To write one value from 1Password in plain text, comment " +
+        "out its reference. To write all private values in plain text, add --no-encrypted.",
     );
   });
   // Solving can move all of a group's values to its nodes.

@@ -118,8 +118,8 @@ function relevanceOf(around: Surroundings, path: string, text: string): Relevanc
 
   const isOfCluster = files.has(path) || isAmong([`stacks/${name}`, ...oldFiles], path);
   if (isOfCluster && isTalosFile(around, path, text)) return "input";
-  if (foldersOf(around).includes(dirname(path)) && /\.env(rc)?\b/.test(basename(path)))
-    return "input";
+  const isEnvFile = /\.env(rc)?\b(?!\.(example|sample))/.test(basename(path));
+  if (isEnvFile && foldersOf(around).includes(dirname(path))) return "input";
   return /^metadata:|"metadata":/m.test(text) ? "unrelated" : "unknown";
 }
 
@@ -127,8 +127,8 @@ function relevanceOf(around: Surroundings, path: string, text: string): Relevanc
 const referenceForms = [
   // In quotes or braces.
   /(?<=(?:["']|\{\{ *)(?:ref\+)?)op:\/\/[\w ./?=-]*\w(?=\+?["']| *\}\})/,
-  // As the whole value of a key or a variable.
-  /(?<=^[\w -]+(?:: +|=)(?:ref\+)?)op:\/\/[\w ./?=-]*\w(?=\+?\s*$)/,
+  // As the whole value of a key, a variable or a list item.
+  /(?<=^(?:[\w ./-]+(?:: +|=)| *- +)(?:ref\+)?)op:\/\/[\w ./?=-]*\w(?=\+?\s*$)/,
   // Within other text. With a variable, the match is incomplete, or ends in its first character.
   /\bop:\/\/(?:[\w./?=-]*[${]|[\w./?=-]+)/,
 ];
@@ -140,8 +140,11 @@ const referencesInText = (text: string) => [...new Set(withoutComments(text).mat
 const isResolvable = (reference: string) =>
   isCompleteReference(reference) && !/[${]/.test(reference);
 
+/** Lists what a match may mean. A space is either in a field's name, or ends the reference. */
+const readingsOf = (match: string) => [match, match.replace(/ .*/, "")].filter(isResolvable);
+
 const requestsOf = (templates: readonly Template[]) => [
-  ...new Set(templates.flatMap(({ references }) => references).filter(isResolvable)),
+  ...new Set(templates.flatMap(({ references }) => references).flatMap(readingsOf)),
 ];
 
 /** Lists the items that {@link readTemplates} reads, as `op://<vault>/<item>`. */
@@ -168,20 +171,26 @@ export async function readTemplates(
     return { read: [], unresolved };
   }
 
-  const publicWords = wordsInTalosFiles(around);
+  const publicText = textOfTalosFiles(around);
+  const publicWords = new Set(publicText.split(/\W+/));
+  // A value such as "admin" may be in a config by coincidence. It counts as private only if an
+  // input refers to it, and no other Talos file accounts for it. An app may also share a longer
+  // value with a patch, such as a time server, and must not get to change that patch.
+  const isPrivate = (value: string, relevance: Relevance) =>
+    isCommon(value)
+      ? relevance === "input" && !publicWords.has(value)
+      : relevance !== "unrelated" || !publicText.includes(value);
+  const isResolved = (reference: string) => "value" in (results.get(reference) ?? {});
+  const chooseReading = (match: string) => readingsOf(match).find(isResolved) ?? match;
   const read: PrivateFile[] = [];
   const unresolved: UnresolvedTemplate[] = [];
   for (const { path, relevance, references } of templates) {
-    // A value such as "admin" may be in a config by coincidence. It counts as private only if an
-    // input refers to it, and no other Talos file accounts for it.
-    const isPrivate = (value: string) =>
-      !isCommon(value) || (relevance === "input" && !publicWords.has(value));
     const plaintexts: [string, string][] = [];
     const problems: string[] = [];
-    for (const reference of references) {
+    for (const reference of references.map(chooseReading)) {
       const result = results.get(reference) ?? { problem: "write it in full, without variables" };
       if ("problem" in result) problems.push(`${reference}: ${result.problem}`);
-      else if (isPrivate(result.value)) plaintexts.push([reference, result.value]);
+      else if (isPrivate(result.value, relevance)) plaintexts.push([reference, result.value]);
     }
     const values = plaintexts.map(([, value]) => value);
     read.push({ type: "template", path: resolve(around.root, path), values, plaintexts });
@@ -192,14 +201,13 @@ export async function readTemplates(
   return { read, unresolved };
 }
 
-/** Returns the words that git tracks in patches and their templates, outside references. */
-function wordsInTalosFiles(around: Surroundings): Set<string> {
+/** Returns the text that git tracks in patches and their templates, outside references. */
+function textOfTalosFiles(around: Surroundings): string {
   const tracked = new Set(listFiles(around.root, "--cached", "--", ":/"));
-  return new Set(
-    [...around.files]
-      .filter(([path, text]) => tracked.has(path) && isTalosFile(around, path, text))
-      .flatMap(([, text]) => withoutComments(text).replace(anyReference, "").split(/\W+/)),
-  );
+  return [...around.files]
+    .filter(([path, text]) => tracked.has(path) && isTalosFile(around, path, text))
+    .map(([, text]) => withoutComments(text).replace(anyReference, ""))
+    .join("\n");
 }
 
 /** Joins the templates that have the same problem, so that an outage is reported once. */
@@ -230,7 +238,7 @@ export function assertResolved(
       ...summarizeUnresolved(obstacles).map(({ path, detail }) => `  ${path}: ${detail}`),
       "Fix that, or comment out the references that this cluster does not use, and import again.",
       "With --no-encrypted, the import may write the cluster's keys to a plaintext file that",
-      "git ignores, and other private values into the patches.",
+      "git ignores, and other private values into the patches, including those from SOPS files.",
     ].join("\n"),
   );
 }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { bundleValues } from "../../../../lib/config/secrets/bundle.ts";
+import { chooseKeyStorage } from "../../../../lib/setup/import/key-storage.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
 import { onePasswordEnvironment } from "../../../onepassword-service.ts";
 import { git } from "../../../project.ts";
@@ -124,6 +125,12 @@ test("a second import replaces an earlier plaintext copy with references", async
   expect(readFileSync(join(root, "stacks/home/talsecret.yaml"), "utf8")).not.toContain(
     bundle.certs.os.key,
   );
+});
+
+test("a second import reports a plaintext copy of a whole file that 1Password has", () => {
+  const values = new Map([["op://lab/talos/file", stringify(bundle)]]);
+  const { notes } = chooseKeyStorage("home", bundle, "stacks/home/talsecret.yaml", values);
+  expect(notes).toMatchObject([{ detail: expect.stringContaining("op://lab/talos/file") }]);
 });
 
 test("without a login, the import says so once, and writes plain text only if told to", async () => {

@@ -44,3 +44,27 @@ test.each([
   const patches = extractor.extract(new Map([["", { content }]]), new Map());
   expect(patches.get("")).toEqual({ content: expected });
 });
+
+test("a short private value is hidden where it is a variable's whole value", () => {
+  const extractor = new SecretExtractor("home", ["zq7x", "1", "true"], new Map());
+  const others = ["A=zq7xy", "B=1", "C=true"];
+  const documents = new Map([["", { environment: ["PIN=zq7x", ...others] }]]);
+  expect(extractor.extract(documents, new Map()).get("")).toEqual({
+    environment: ["op://home/patches/environment-0", ...others],
+  });
+});
+
+test.each(["2001:db8::1", "2001:db8::1/64"])(
+  "the private address %s is replaced only where Talos does not parse it",
+  (address) => {
+    const extractor = new SecretExtractor("home", [address], new Map());
+    const documents = new Map([
+      ["ResolverConfig", { nameservers: [{ address }] }],
+      ["", { machine: { network: { nameservers: [address] } } }],
+    ]);
+    expect(stringsIn([...extractor.extract(documents, new Map()).values()])).toEqual([
+      address,
+      expect.stringContaining("op://"),
+    ]);
+  },
+);

@@ -99,6 +99,7 @@ test.each([
   ["config.yaml.j2", 'machine: { a: "op://{{ vault }}/a/b" }', ["plaintext", "protected"]],
   ["talenv.yaml.tpl", "A: op://lab/a", ["plaintext", "protected"]],
   [".env", "A=op://lab/a", ["plaintext", "protected"]],
+  [".env.example", "A=op://vault/item/field", ["plaintext"]],
   ["Justfile", "op read op://lab/a", ["plaintext"]],
   ["terraform/.env", "A=op://lab/a", ["plaintext"]],
   ["README.md", "machine: { a: op://lab/a/... }", []],
@@ -112,4 +113,26 @@ test.each([
   expect(storages.filter((keys) => attempt(() => assertResolved(unresolved, keys)))).toEqual(
     expected,
   );
+});
+
+test("an app's value is not private if a tracked patch has it in plain text", async () => {
+  useOnePassword({ "op://lab/app/ntp": "time.example.org", "op://lab/app/key": "some-value" });
+  const result = await read({
+    "app.yaml": "metadata: {}\nstringData: { a: op://lab/app/ntp, b: op://lab/app/key }",
+    "time.yaml": "machine: { time: { servers: [time.example.org] } }",
+  });
+  expect(result.read.flatMap(({ values }) => values)).toEqual(["some-value"]);
+});
+
+test.each([
+  ["  - ARGS=op://lab/a/b --verbose", "op://lab/a/b"],
+  ["A=op://lab/a/b op run -- ./scripts/talos/render", "op://lab/a/b"],
+  ["A=op://lab/a/b c", "op://lab/a/b c"],
+  ["  - op://lab/a/b c", "op://lab/a/b c"],
+  ["  example.org/site: op://lab/a/b c", "op://lab/a/b c"],
+])("in %j, 1Password decides whether a space ends the reference", async (text, reference) => {
+  useOnePassword({ "op://lab/a/b": "first-value", "op://lab/a/b c": "second-value" });
+  const result = await read({ template: text });
+  expect(result.unresolved).toEqual([]);
+  expect(result.read[0]?.plaintexts).toEqual([[reference, expect.any(String)]]);
 });
