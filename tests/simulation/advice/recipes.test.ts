@@ -93,7 +93,7 @@ test.each(["c2", "w1"])("%s, which has a static address, is reinstalled", async 
 test("a node's role is changed", async () => {
   const sim = await Simulation.running();
   const entry = Object.assign(sim.stack.node("c3"), { role: "worker" });
-  expectStopped(await sim.up(), { check: "role", message: "run pulumi up and phoebe remove-node" });
+  expectStopped(await sim.up(), { check: "role", message: "reinstall one node at a time" });
   sim.stack.remove("c3");
   await converge(sim);
   await expectSuccess(sim, sim.removeNode("c3", "reset"));

@@ -53,6 +53,12 @@ test.each<[string, (sim: Simulation) => Promise<RunResult>]>([
   expectEarlyStop(await command(sim));
 });
 
+test("a run that reaches no node starts no step", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1 });
+  cutOff(sim);
+  expectFailed(await sim.up(), { check: "outage" });
+});
+
 test("a change that has just finished is no reason to wait", async () => {
   const { sim } = await ordinaryCluster({ controlPlane: 1 });
   declareUpgrade(sim);
