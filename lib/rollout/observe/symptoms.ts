@@ -48,6 +48,8 @@ export interface ObservedMember extends Pick<NodeRef, "hostname" | "address"> {
   readonly state: MemberState;
   /** Whether the alarm CORRUPT names this member as one whose data differs from the others'. */
   readonly hasDiverged?: boolean;
+  /** For how long its etcd has been running. Only read if its API server is not ready. */
+  readonly runningSeconds?: number;
 }
 
 /** What the control plane says about etcd. A request that fails adds no symptom. */
@@ -113,10 +115,10 @@ export async function readEtcdSymptoms(
   ]);
   const statuses = readings.map(({ status }) => status);
   return {
-    members: readings.map(({ node, state, status }) => {
+    members: readings.map(({ node, status, ...reading }) => {
       const id = status?.memberId ?? etcdMembers?.find((each) => isMemberOf(node, each))?.id;
       const hasDiverged = id !== undefined && isNamedAsCorrupt(id, statuses);
-      return { hostname: node.hostname, address: node.address, state, hasDiverged };
+      return { hostname: node.hostname, address: node.address, ...reading, hasDiverged };
     }),
     etcdMembers,
     alarm: alarmIn(statuses),
@@ -130,8 +132,7 @@ const isNamedAsCorrupt = (memberId: string, statuses: readonly (EtcdStatus | und
     .flatMap((status) => [...(status?.errors.matchAll(/memberID:(\d+)\s+alarm:CORRUPT/g) ?? [])])
     .some(([, id = ""]) => BigInt(id).toString(16) === memberId.replace(/^0+/, ""));
 
-interface MemberReading {
-  readonly state: MemberState;
+interface MemberReading extends Pick<ObservedMember, "state" | "runningSeconds"> {
   readonly status?: EtcdStatus;
 }
 
@@ -163,12 +164,13 @@ async function readJoinedMember(
   const { state, failing, failingSeconds = 0, lastEvent = "" } = etcdServiceIn(services);
   if (state === "Waiting" && lastEvent.includes("time sync")) return { state: "awaits time" };
 
+  const runningSeconds = now - Date.parse(starts?.etcd ?? "") / 1000;
   const hasBooted = !isFailing(conditions, "MachineRunning");
   // An etcd that has started without quorum answers no request, and its node keeps booting.
-  const seconds = hasBooted ? failingSeconds : now - Date.parse(starts?.etcd ?? "") / 1000;
+  const seconds = hasBooted ? failingSeconds : runningSeconds;
   const isStuck = state === "Running" && failing && seconds >= etcdStartSeconds;
   const isLeaderless = !status?.leaderId && ((status && hasBooted) || isStuck);
-  return { state: isLeaderless ? "leaderless" : "no fault", status };
+  return { state: isLeaderless ? "leaderless" : "no fault", status, runningSeconds };
 }
 
 /** Reads why etcd has exited. Undefined if it has not, or if it may start at its next attempt. */

@@ -4,15 +4,22 @@
  * unfinished, or a node that reports that it boots. Otherwise it stops after about a minute.
  */
 
-import { failing, isFailing } from "../model/conditions.ts";
+import { isFailing } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
+import { hostnamesOf } from "../model/declared.ts";
 import { generationOf, isNewNode, isUnverified } from "../model/node-state.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { type EtcdSymptoms, membersIn } from "../observe/symptoms.ts";
 
 /** How long a run waits without a reason. That outlasts lost packets and a service's restart. */
 export const briefWaitSeconds = 60;
+
+/**
+ * How long after etcd an API server may start. Real Talos reports no fault of the pod meanwhile, because
+ * the kubelet does not give it the pod's status until an API server runs.
+ */
+const apiStartSeconds = 300;
 
 /** Why a node is expected to answer, or to start working. */
 export type Expectation = "may be a new machine" | "may have an unfinished change" | "is booting";
@@ -52,17 +59,14 @@ function isBooting({ hostname }: NodeRef, { nodes }: Observed, etcd: EtcdSymptom
   const { installation, conditions } = machine.details;
   if (installation) return true;
   const stuck = membersIn(etcd, "damaged", "disk full", "failed", "leaderless");
-  const startsApiServer =
-    etcd?.hasLeader &&
-    !isFailing(conditions, "ServiceHealthy", "kubelet") &&
-    // A condition without a part says that Talos lists no pod yet.
-    failing(conditions).some(
-      ({ type, subject: { part = "kube-apiserver" } }) =>
-        type === "StaticPodReady" && part === "kube-apiserver",
-    );
+  if (hostnamesOf(stuck).includes(hostname) || isFailing(conditions, "ComponentsStart"))
+    return false;
+  if (isFailing(conditions, "MachineRunning")) return true;
+
+  if (!etcd?.hasLeader || isFailing(conditions, "ServiceHealthy", "kubelet")) return false;
+  const { runningSeconds = Infinity } =
+    etcd.members.find((each) => each.hostname === hostname) ?? {};
   return (
-    (isFailing(conditions, "MachineRunning") || startsApiServer) &&
-    !isFailing(conditions, "ComponentsStart") &&
-    !stuck.some((member) => member.hostname === hostname)
+    runningSeconds < apiStartSeconds || isFailing(conditions, "StaticPodReady", "kube-apiserver")
   );
 }

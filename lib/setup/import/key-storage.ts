@@ -70,7 +70,8 @@ export function chooseKeyStorage(
   const detail =
     missing.length === 0
       ? "now only refers to 1Password. Delete any .bak file beside it once a preview works"
-      : `has ${missing.length < keys.length ? missing.join(", ") : "the cluster's keys"} in plain ` +
+      : "has " +
+        `${missing.length < keys.length ? missing.join(", ") : "the cluster's keys"} in plain ` +
         "text, because none of your references to 1Password has the same value as the nodes";
   // A later import recognizes the file by the cluster's ID.
   const plaintext = { ...referring, cluster: { ...referring.cluster, id: bundle.cluster.id } };

@@ -1,5 +1,6 @@
 /** A run waits for its full timeout only if it has a reason to expect an answer. */
 import { describe, expect, test } from "vitest";
+import { timestamp } from "../model/storage.ts";
 import { Simulation } from "../simulation.ts";
 import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
 import { converge, expectFailed, expectSuccess, rewriteTalos } from "../support/helpers.ts";
@@ -140,6 +141,14 @@ test("an API server that starts minutes after its node has booted is waited for"
     apiServer.follow = follow;
     sim.cluster.reconcile();
   });
+  await converge(sim);
+});
+
+test("an API server is waited for if etcd has just started, although Talos sees no fault", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1 });
+  const etcd = timestamp(sim.cluster.scheduler.now);
+  rewriteTalos("serviceStarts", (starts) => ({ ...starts, etcd }));
+  sim.injectFor(200, "apiUnreachable");
   await converge(sim);
 });
 
