@@ -50,7 +50,10 @@ describe("a new argument that GRUB ignores", () => {
     const run = await sim.up();
     expectFailed(run, ["verification-failed", "kernel argument iommu=pt"]);
     expect(upgradedBy(run)).toEqual(["c1"]);
-    expect(upgradedBy(await sim.up())).toEqual([]);
+    const rerun = await sim.up();
+    expect(upgradedBy(rerun)).toEqual([]);
+    // The argument cannot appear without a reboot, so there is nothing to wait for.
+    expect(rerun.seconds).toBeLessThan(100);
   });
 
   test("arrives by the steps that the stop prints", async () => {
