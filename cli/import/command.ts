@@ -64,15 +64,20 @@ interface Options {
   encrypted?: string | false;
 }
 
+/** Refuses options that are unsupported, or that need a tool which is missing. */
+async function checkOptions(options: Options): Promise<void> {
+  if (options.imageFactory?.includes("@"))
+    throw new UserError("--image-factory: phoebe does not support an Image Factory with a login.");
+  await checkTools(options.encrypted ? ["talosctl", "sops"] : ["talosctl"]);
+}
+
 /**
  * Writes the stack, and returns an exit code that says whether it reproduces the configs.
  *
  * @param sources - Either nodes' addresses, or machine config files and folders.
  */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
-  if (options.imageFactory?.includes("@"))
-    throw new UserError("--image-factory: phoebe does not support an Image Factory with a login.");
-  await checkTools(options.encrypted ? ["talosctl", "sops"] : ["talosctl"]);
+  await checkOptions(options);
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
   const findings = areFiles
     ? readFiles(sources)
