@@ -1,5 +1,6 @@
 /** A run waits for its full timeout only if it has a reason to expect an answer. */
 import { describe, expect, test } from "vitest";
+import { brokenReleases } from "../model/machine-config.ts";
 import { timestamp } from "../model/storage.ts";
 import { Simulation } from "../simulation.ts";
 import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
@@ -158,4 +159,15 @@ test("a config that was rolled back is no reason to wait", async () => {
   expectFailed(await sim.up(), ["rolled-back"]);
   cutOff(sim);
   expectEarlyStop(await sim.up());
+});
+
+test("the refusal for an outage names the override that the repair needs", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 0 });
+  const { kubernetesVersion } = sim.stack;
+  sim.stack.kubernetesVersion = brokenReleases.apiServer;
+  await sim.up();
+  sim.stack.kubernetesVersion = kubernetesVersion;
+  const override = `downgrade/${brokenReleases.apiServer}`;
+  expect((await sim.up()).error).toContain(override);
+  expectSuccess(await sim.up({ allow: [override] }));
 });
