@@ -165,9 +165,12 @@ const isBeyondRepair = (
   hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
 
 /** The guide says to undo an edit that has broken a node, and that a removal needs a quorum. */
-function cannotBeRepaired(sim: Simulation, hostname: string, { stops, outcome }: RunResult) {
+function cannotBeRepaired(sim: Simulation, hostname: string, { stops, outcome, plan }: RunResult) {
   const { isHealthy, isReachable } = sim.machine(hostname);
-  const isSuspect = stops.some(({ suspects }) => suspects?.includes(hostname));
+  const isSuspect =
+    stops.some(({ suspects }) => suspects?.includes(hostname)) ||
+    // An operation applies no config, and so its stop blames no edit.
+    (!plan && runsBadConfig(sim.machine(hostname)));
   const isStuck = !isHealthy || outcome === "refused";
   return sim.cluster.hasQuorum && isReachable && isStuck && !isSuspect;
 }
@@ -182,7 +185,10 @@ const brokenPatches = [...badPatches, ...harmfulPatches];
 
 /** A config also names the kubelet's version, which may be a broken release. */
 const runsBadConfig = ({ isBrokenByConfig, harm, active }: Machine) =>
-  isBrokenByConfig || harm || active?.kubeletVersion === brokenReleases.kubelet;
+  isBrokenByConfig ||
+  harm ||
+  active?.blocksEtcd ||
+  active?.kubeletVersion === brokenReleases.kubelet;
 
 /** Whether a version of Kubernetes has a component that does not start. */
 export const isBrokenRelease = (version: string) => Object.values(brokenReleases).includes(version);
