@@ -92,7 +92,7 @@ describe("a step of the rollout", () => {
       /^Stopped\. .*summary.*\n$/,
     );
     expect(openSharedJournal(cwd, cluster)?.read().cluster.failure).toMatchObject({
-      code: "nodes-not-ready",
+      code: "api-unavailable",
     });
     expect(openSharedJournal(cwd, cluster)?.read().logged?.[0]?.line).toMatch(/^waiting for /);
   });
