@@ -169,5 +169,5 @@ test("the refusal for an outage names the override that the repair needs", async
   sim.stack.kubernetesVersion = kubernetesVersion;
   const override = `downgrade/${brokenReleases.apiServer}`;
   expect((await sim.up()).error).toContain(override);
-  await expectSuccess(await sim.up({ allow: [override] }));
+  await expectSuccess(sim, sim.up({ allow: [override] }));
 });
