@@ -72,7 +72,7 @@ export async function installBootstrapRelease(lab: Lab): Promise<void> {
     // Changed values do not count, because the release is only installed once.
     lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\nnote: new\n");
     await lab.fault("apps-c1", "drop"); // Takes the node's network down.
-    await pulumi("preview", "--expect-no-changes");
+    await lab.expectEmptyPreview();
     await lab.fault("apps-c1", "clear");
     await expect.poll(() => kubectl("get", "--raw=/readyz"), { timeout: 120_000 }).toBe("ok");
   });
