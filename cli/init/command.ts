@@ -1,6 +1,6 @@
 import { relative } from "node:path";
 import pMap from "p-map";
-import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../lib/clients/talos/client.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import { readStack } from "../../lib/config/load.ts";
 import { readSecretsFile } from "../../lib/config/secrets/bundle.ts";
@@ -29,7 +29,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   await checkTools(["talosctl"], versions.talosVersion);
 
   // Maintenance mode needs no credentials.
-  const talos = new Talosctl({ ca: "", crt: "", key: "" });
+  const talos = new Talos({ ca: "", crt: "", key: "" });
   console.error(`Looking for machines at ${targets.join(", ")}`);
   const machines = await pMap(
     await discoverMachines(talos, targets),

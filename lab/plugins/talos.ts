@@ -5,7 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
 import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
-import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../lib/clients/talos/client.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 import { reencodeSchematic } from "./talos-schematic.ts";
 
@@ -49,7 +49,7 @@ async function postSchematic(schematic: string): Promise<string> {
 /** Gets a kubeconfig from a node. Retries for ten minutes, like the official plugin. */
 async function fetchKubeconfig(inputs: Values): Promise<{ id: string; outputs: Values }> {
   const { caCertificate: ca, clientCertificate: crt, clientKey: key } = inputs.clientConfiguration;
-  const talos = new Talosctl({ ca, crt, key });
+  const talos = new Talos({ ca, crt, key });
   const deadline = Date.now() + retryTimeoutMs;
   for (;;) {
     try {

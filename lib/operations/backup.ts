@@ -56,8 +56,6 @@ export async function backUpEtcd(
 /** Writes one member's data to a file: a snapshot if etcd answers, and otherwise its database. */
 export async function downloadEtcdData({ talos }: ReadContext, { address }: NodeRef, file: string) {
   // A snapshot request hangs on a member that has started without quorum.
-  const snapshot = talos
-    .etcdStatuses([address], address)
-    .then(() => talos.snapshotEtcd(address, file));
+  const snapshot = talos.etcdStatus(address).then(() => talos.snapshotEtcd(address, file));
   if (await attempt(snapshot)) await talos.copyEtcdDatabase(address, file);
 }

@@ -103,12 +103,12 @@ export async function readIdentifiedMachine(
   if (observedNode.state === "maintenance") return undefined;
 
   const bootId = await talos.bootId(node.address);
-  const [hostname, [status], partitions] = await Promise.all([
+  const [hostname, status, partitions] = await Promise.all([
     talos.hostname(node.address),
-    talos.machineStatuses([node.address]),
+    talos.machineStatus(node.address),
     talos.partitions(node.address),
   ]);
-  if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
+  if (!isUp(status.stage)) throw new RetryableError(`it is ${status.stage}`);
   const { talosVersion, active: config } = observedNode;
   if (hostname === node.hostname) return { bootId, talosVersion, config, partitions };
   throw new StopError(otherNodeStop(node, hostname));

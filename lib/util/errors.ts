@@ -20,7 +20,7 @@ export class RetryableError extends UserError {}
  * - `untrusted`: the TLS peers do not share a CA, or a client certificate is required.
  * - `certificate`: any other certificate error, such as clock skew or a missing address.
  * - `rejected`: the server understood the request and refused it. Nothing changed.
- * - `unsupported`: the node's Talos is too old for this talosctl's image pull.
+ * - `unsupported`: the node lacks the method or the resource type, because of its Talos or its role.
  */
 export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected" | "unsupported";
 

@@ -74,7 +74,7 @@ export const bringUp: Clauses = {
       expect(await talos.pendingInstallation(address)).toBeUndefined();
       expect(await talos.hostname(address)).toBe(node.hostname);
       expect(await talos.hardwareIds(address, "configured")).toEqual(ids);
-      expect(await talos.systemStates([address])).toMatchObject([{ talosVersion, schematicId }]);
+      expect(await talos.systemState(address)).toMatchObject({ talosVersion, schematicId });
     }
   },
 
@@ -103,8 +103,7 @@ export const bringUp: Clauses = {
   async "only a control plane node forwards requests"({ talos, c1, c2, w1 }) {
     expect(await talos.hostname(w1.address, c1.address)).toBe(w1.hostname);
     const throughWorker = () => talos.hostname(c1.address, w1.address);
-    const workerFirst = () => talos.systemStates([w1.address, c1.address]);
-    await expectFailures({ throughWorker, workerFirst }, "unavailable");
+    await expectFailures({ throughWorker }, "unavailable");
     await expectFailures(
       { toMaintenance: () => talos.hostname(c2.address, c1.address) },
       "untrusted",
@@ -116,7 +115,7 @@ export const bringUp: Clauses = {
     const { address } = c1;
     await until(subject, () => serviceOf(subject, c1, "etcd"), { state: "Preparing" });
     await until(subject, () => serviceProblemsOf(subject, c1), "etcd not running");
-    expect(await talos.machineStatuses([address])).toMatchObject([{ stage: "booting" }]);
+    expect(await talos.machineStatus(address)).toMatchObject({ stage: "booting" });
     expect(await talos.hasEtcdData(address)).toBe(false);
     expect.soft(await talos.hasKubeletCertificate(address)).toBe(false);
     expect.soft(await talos.staticPods(address)).toEqual([]);
@@ -129,8 +128,8 @@ export const bringUp: Clauses = {
   },
 
   async "a worker has no etcd"(subject) {
-    const { bootstrap, etcdMembers, etcdStatuses } = authenticatedRequests(subject, subject.w1);
-    await expectFailures({ bootstrap, etcdMembers, etcdStatuses }, "unavailable");
+    const { bootstrap, etcdMembers, etcdStatus } = authenticatedRequests(subject, subject.w1);
+    await expectFailures({ bootstrap, etcdMembers, etcdStatus }, "unavailable", "unsupported");
     expect(await serviceOf(subject, subject.w1, "etcd")).toBeUndefined();
   },
 
@@ -157,7 +156,8 @@ export const bringUp: Clauses = {
     await until(subject, () => talos.controlPlaneContainers(address), containers);
     await until(subject, () => talos.apiServerState(address), "running");
     await until(subject, () => talos.hasKubeletCertificate(w1.address), true);
-    await until(subject, () => talos.machineStatuses([address, w1.address]), [running, running]);
+    for (const node of [c1, w1])
+      await until(subject, () => talos.machineStatus(node.address), running);
     await until(subject, () => talos.componentErrors(address, c1.role), []);
     await until(subject, () => talos.discoveredControlPlane(w1.address), [
       { hostname: c1.hostname },

@@ -1,5 +1,6 @@
 /** The clauses about a running node's config and image. */
 import { expect } from "vitest";
+import { stringify } from "yaml";
 import type { ApplyOptions } from "../../lib/clients/talos/api.ts";
 import { authenticatedRequests, expectFailures } from "./requests.ts";
 import {
@@ -28,7 +29,7 @@ async function marksOf({ talos, w1 }: Subject) {
 }
 
 const versionOf = async ({ talos, w1 }: Subject) =>
-  (await talos.systemStates([w1.address]))[0]?.talosVersion;
+  (await talos.systemState(w1.address)).talosVersion;
 
 /** Needs a cluster of c1 and w1. */
 export const changes: Clauses = {
@@ -55,6 +56,27 @@ export const changes: Clauses = {
     expect(await marksOf(subject)).toEqual({ active: "first", persisted: "live" });
     await apply(subject, mark("second"), { mode: "try", timeoutSeconds: 1 });
     await until(subject, () => marksOf(subject), { active: "first", persisted: "live" });
+  },
+
+  async "a firewall locks out the very next read, until try mode reverts it"(subject) {
+    const { talos, w1 } = subject;
+    const before = await talos.configs(w1.address);
+    const firewall = stringify({
+      apiVersion: "v1alpha1",
+      kind: "NetworkRuleConfig",
+      name: "apid",
+      portSelector: { ports: [50000], protocol: "tcp" },
+      ingress: [{ subnet: "192.0.2.0/24" }],
+    });
+    await talos.applyConfig(w1.address, `${before.active}\n---\n${firewall}`, {
+      mode: "try",
+      timeoutSeconds: 20,
+    });
+    await until(subject, () => talos.probe(w1.address), "unreachable");
+    // The firewall would let a connection that the client had kept from the read above pass.
+    await expectFailures({ hostname: () => talos.hostname(w1.address) }, "unavailable");
+    await until(subject, () => talos.probe(w1.address), "trusted");
+    expect(await marksOf(subject)).toEqual({ active: "first", persisted: "live" });
   },
 
   async "a staged config waits for the reboot"(subject) {

@@ -45,9 +45,8 @@ export const etcd: Clauses = {
     await untilMembersAre(subject, [c1, c2, c3]);
     await eventually(async () => {
       const members = await talos.etcdMembers(c2.address);
-      const statuses = await talos.etcdStatuses(
-        members.map(({ address }) => address),
-        c3.address,
+      const statuses = await Promise.all(
+        members.map(({ address }) => talos.etcdStatus(address, c3.address)),
       );
       const leaderId = statuses[0]?.leaderId;
       expect(leaderId).toMatch(/^[0-9a-f]{16}$/);
@@ -59,25 +58,24 @@ export const etcd: Clauses = {
     await eventually(() => talos.disarmEtcdAlarms(c1.address));
   },
 
-  async "a member that is off stays listed, and fails each request that includes it"(subject) {
+  async "a member that is off stays listed, and fails direct and forwarded requests"(subject) {
     const { talos, c1, c2, c3 } = subject;
     await subject.power(c3, "off");
     await until(subject, () => talos.probe(c3.address), "unreachable");
     await untilMembersAre(subject, [c1, c2, c3]);
-    const all = [c1.address, c2.address, c3.address];
     const requests = {
-      systemStates: () => talos.systemStates(all),
-      machineStatuses: () => talos.machineStatuses(all),
-      etcdStatuses: () => talos.etcdStatuses(all, c1.address),
+      systemState: () => talos.systemState(c3.address),
+      machineStatus: () => talos.machineStatus(c3.address, c1.address),
+      etcdStatus: () => talos.etcdStatus(c3.address, c1.address),
     };
     await expectFailures(requests, "unavailable");
   },
 
   async "etcd refuses to remove an unknown member, or one that its quorum needs"(subject) {
     const { talos, c1, c2, c3, eventually } = subject;
-    const [status] = await eventually(() => talos.etcdStatuses([c2.address], c2.address));
+    const status = await eventually(() => talos.etcdStatus(c2.address));
     const unknown = authenticatedRequests(subject, c1).removeEtcdMember;
-    const needed = () => talos.removeEtcdMember(c1.address, status?.memberId as string);
+    const needed = () => talos.removeEtcdMember(c1.address, status.memberId);
     await expectFailures({ unknown, needed }, "unavailable");
     await untilMembersAre(subject, [c1, c2, c3]);
   },
@@ -87,7 +85,7 @@ export const etcd: Clauses = {
     const { talos, c1, c2 } = subject;
     await subject.power(c2, "off");
     const status = { leaderId: undefined, errors: "etcdserver: no leader" };
-    await until(subject, () => talos.etcdStatuses([c1.address], c1.address), [status]);
+    await until(subject, () => talos.etcdStatus(c1.address), status);
     await until(subject, () => serviceOf(subject, c1, "etcd"), { state: "Running", failing: true });
     await until(subject, () => serviceProblemsOf(subject, c1), "etcd not healthy");
     await expectFailures({ members: () => talos.etcdMembers(c1.address) }, "unavailable");

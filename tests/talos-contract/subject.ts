@@ -60,8 +60,8 @@ export const serviceOf = async ({ talos }: Subject, { address }: NodeSpec, name:
 
 /** Reads why a node's services keep it from being ready. */
 export async function serviceProblemsOf({ talos }: Subject, { address }: NodeSpec) {
-  const [status] = await talos.machineStatuses([address]);
-  return status?.unmetConditions.find(({ name }) => name === "services")?.reason;
+  const status = await talos.machineStatus(address);
+  return status.unmetConditions.find(({ name }) => name === "services")?.reason;
 }
 
 /** Sends a request that reboots a node, and waits for the kubelet of the next boot. */

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	cosi "github.com/cosi-project/runtime/api/v1alpha1"
+	"github.com/cosi-project/runtime/pkg/state"
 	cosiserver "github.com/cosi-project/runtime/pkg/state/protobuf/server"
 	"github.com/siderolabs/crypto/x509"
 	"github.com/siderolabs/grpc-proxy/proxy"
@@ -59,7 +60,7 @@ func (t *runningTalos) serveLocally() error {
 	cluster.RegisterClusterServiceServer(t.localServer, s)
 	storage.RegisterStorageServiceServer(t.localServer, s)
 	timeapi.RegisterTimeServiceServer(t.localServer, timeService{runningTalos: t})
-	cosi.RegisterStateServer(t.localServer, cosiserver.NewState(t.state))
+	cosi.RegisterStateServer(t.localServer, cosiserver.NewState(state.Filter(t.state, t.checkAccess)))
 
 	if t.talosAtLeast("v1.13") { // on older nodes, talosctl falls back to MachineService
 		machine.RegisterImageServiceServer(t.localServer, imageService{runningTalos: t})

@@ -102,7 +102,7 @@ func newRunningTalos(m *Machine, installed installation) (*runningTalos, error) 
 	}
 
 	var err error
-	if t.state, err = newState(); err != nil {
+	if t.state, err = newState(t.servedTypes()); err != nil {
 		return nil, err
 	}
 

@@ -48,13 +48,13 @@ var resourceTypes = []meta.ResourceWithRD{
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
-func newState() (state.State, error) {
+func newState(served []meta.ResourceWithRD) (state.State, error) {
 	st := state.WrapCore(namespaced.NewState(inmem.Build))
 	types := registry.NewResourceRegistry(st)
 	ctx := context.Background()
 
 	err := types.RegisterDefault(ctx)
-	for _, r := range resourceTypes {
+	for _, r := range served {
 		err = errors.Join(err, types.Register(ctx, r))
 	}
 

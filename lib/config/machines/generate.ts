@@ -2,7 +2,7 @@
 
 import { type Arguments, argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
-import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
+import { withoutExcerpts } from "../../clients/talos/errors.ts";
 import type { Role } from "../../machine-config/parse.ts";
 import { parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";

@@ -84,8 +84,8 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
   const etcd = etcdServiceIn(await talos.services(address));
   if (etcdSatisfies(etcd, "is running")) {
     // The health check is a quorum read, but it lags and flaps under load.
-    const statuses = await orUnknown(talos.etcdStatuses([address], address));
-    if (statuses?.[0]?.leaderId) return "has-quorum";
+    const status = await orUnknown(talos.etcdStatus(address));
+    if (status?.leaderId) return "has-quorum";
     if (etcd.failing) return "failing-with-data";
     throw new RetryableError("Talos does not report its etcd as unhealthy");
   }

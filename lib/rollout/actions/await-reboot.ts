@@ -83,6 +83,5 @@ function stepsForSilence(
 
 /** Reads a node's Talos image and configs. It retries until the node answers. */
 export async function readSystemState(context: Context, node: NodeRef): Promise<SystemState> {
-  const read = () => context.talos.systemStates([node.address]);
-  return (await waitFor(context, nameOf(node), read))[0] as SystemState;
+  return waitFor(context, nameOf(node), () => context.talos.systemState(node.address));
 }

@@ -231,8 +231,8 @@ export async function isRebooting(
   { address }: NodeRef,
   bootId: string | undefined,
 ) {
-  const [machine] = await talos.machineStatuses([address]);
-  return !isUp(machine?.stage) || (await talos.bootId(address)) !== bootId;
+  const machine = await talos.machineStatus(address);
+  return !isUp(machine.stage) || (await talos.bootId(address)) !== bootId;
 }
 
 /** Discards a staged config if the node is reachable, so that no reboot applies it unverified. */

@@ -5,7 +5,7 @@
  * by its path or its form.
  */
 
-import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
+import { withoutExcerpts } from "../../clients/talos/errors.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { isForInstallation } from "../../machine-config/impact.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";

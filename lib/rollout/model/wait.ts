@@ -248,15 +248,3 @@ export async function orUnknown<T>(request: Promise<T>): Promise<T | undefined> 
 export function retryIfAny(problems: readonly string[]): void {
   if (problems.length > 0) throw new UnmetError(problems);
 }
-
-/** Queries all nodes in one call. If that fails, queries each separately for a per-node error. */
-export async function askEach<T>(
-  addresses: readonly string[],
-  ask: (addresses: readonly string[]) => Promise<T[]>,
-): Promise<(T | RetryableError)[]> {
-  const batch = addresses.length > 1 ? await orUnknown(ask(addresses)) : undefined;
-  return (
-    batch ??
-    Promise.all(addresses.map((address) => attempt(ask([address]).then(([answer]) => answer as T))))
-  );
-}

@@ -7,7 +7,7 @@ import { sortVersions } from "../../util/versions.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { askEach, attempt, orUnknown } from "../model/wait.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
@@ -71,12 +71,12 @@ export async function holdsEtcdData(
 export async function readEtcdData(context: ReadContext): Promise<EtcdData> {
   const { talos, cluster } = context;
   const readMember = async (node: NodeRef) => {
-    const [status, systems] = await Promise.all([
+    const [status, system] = await Promise.all([
       readEtcdStatus(context, node),
-      orUnknown(talos.systemStates([node.address])),
+      orUnknown(talos.systemState(node.address)),
     ]);
     const format = status?.storageVersion;
-    return format ? [{ format, system: systems?.[0] }] : [];
+    return format ? [{ format, system }] : [];
   };
   const members = (await Promise.all(cluster.controlPlane.map(readMember))).flat();
   const storageVersion = sortVersions(members.map(({ format }) => format)).at(-1);
@@ -89,8 +89,8 @@ export async function readEtcdData(context: ReadContext): Promise<EtcdData> {
 }
 
 /** Reads the status of a node's own member, which needs no quorum. Undefined without an answer. */
-export const readEtcdStatus = async ({ talos }: ReadContext, { address }: NodeRef) =>
-  (await orUnknown(talos.etcdStatuses([address], address)))?.[0];
+export const readEtcdStatus = ({ talos }: ReadContext, { address }: NodeRef) =>
+  orUnknown(talos.etcdStatus(address));
 
 /** An alarm under which etcd rejects writes. */
 export type EtcdAlarm = "CORRUPT" | "NOSPACE";
@@ -106,22 +106,15 @@ export async function checkMembers(
   context: ReadContext,
   { members, talosEndpoint }: Membership,
 ): Promise<Condition[]> {
-  const addresses = members.map(({ address }) => address);
-  const [statuses, machines] = await Promise.all([
-    askEach(addresses, (batch) => context.talos.etcdStatuses(batch, talosEndpoint)),
-    askEach(addresses, (batch) => context.talos.machineStatuses(batch, talosEndpoint)),
-  ]);
-  return memberConditions(
-    members.map((member, index) => {
-      const [status, machine] = [statuses[index], machines[index]];
-      return {
-        member,
-        status:
-          status instanceof RetryableError ? { error: status.message } : (status as EtcdStatus),
-        machine: machine instanceof RetryableError ? undefined : machine,
-      };
-    }),
-  );
+  const ask = async (member: EtcdMember): Promise<MemberAnswers> => {
+    const [answer, machine] = await Promise.all([
+      attempt(context.talos.etcdStatus(member.address, talosEndpoint)),
+      orUnknown(context.talos.machineStatus(member.address, talosEndpoint)),
+    ]);
+    const status = answer instanceof RetryableError ? { error: answer.message } : answer;
+    return { member, status, machine };
+  };
+  return memberConditions(await Promise.all(members.map(ask)));
 }
 
 /** What a member and its machine have answered. */

@@ -36,7 +36,7 @@ import type { NodeInKubernetes } from "./read-node.ts";
 import { readConfirmedHealth } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
-/** How many nodes are queried at a time where a call cannot be batched. */
+/** How many nodes are queried at a time. */
 const concurrency = 8;
 const readinessTimeoutMs = 2000;
 
@@ -150,40 +150,13 @@ export async function observe(
  */
 async function observeBasics(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
   const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
+  const observeNode = async (node: NodeRef) =>
+    [node.hostname, await findMachine(context, node, await probes.get(node.address))] as const;
   const [states, api] = await Promise.all([
-    Promise.all(probes.values()).then((results) => observeNodes(context, nodes, results)),
+    Promise.all(nodes.map(observeNode)),
     observeApi(context, probes),
   ]);
-  return { nodes: states, api };
-}
-
-async function observeNodes(
-  context: ReadContext,
-  nodes: readonly NodeRef[],
-  probes: readonly Probe[],
-) {
-  // Starting talosctl is slow, so one call queries all nodes that have a trusted certificate,
-  // through a control plane node.
-  const trusted = nodes.filter((_, index) => probes[index] === "trusted");
-  const gateway = trusted.find(isControlPlane);
-  const batch = gateway ? [gateway, ...trusted.filter((node) => node !== gateway)] : [];
-  const systems =
-    batch.length > 1
-      ? await orUnknown(context.talos.systemStates(batch.map(({ address }) => address)))
-      : [];
-
-  const states = await pMap(
-    [...nodes.entries()],
-    async ([index, node]): Promise<[string, ObservedNode]> => {
-      const system = systems?.[batch.indexOf(node)];
-      return [
-        node.hostname,
-        system ? asConfigured(system) : await findMachine(context, node, probes[index]),
-      ];
-    },
-    { concurrency },
-  );
-  return new Map(states);
+  return { nodes: new Map(states), api };
 }
 
 /**
@@ -228,13 +201,13 @@ export async function identify(
   if (stage === "maintenance") return { state: "maintenance" };
   if (typeof stage === "string") return inStage(stage);
 
-  const systems = await attempt(talos.systemStates([address]));
-  if (!(systems instanceof RetryableError)) return asConfigured(systems[0] as SystemState);
-  if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
+  const system = await attempt(talos.systemState(address));
+  if (!(system instanceof RetryableError)) return asConfigured(system);
+  if (failedAs(stage, "untrusted") && failedAs(system, "untrusted")) return { state: "foreign" };
   if (failedAs(stage, "unsupported")) return unreachable(tooOldToRead());
 
-  const isCertificate = failedAs(systems, "certificate");
-  return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
+  const isCertificate = failedAs(system, "certificate");
+  return unreachable(system.message + (isCertificate ? " (is its clock right?)" : ""));
 }
 
 /**
@@ -455,14 +428,14 @@ async function readDetails(
   const { talos } = context;
   const { kubeNode } = kubernetes;
   const { address } = node;
-  const [hostname, bootId, [machine], variant, newEndpointAnswers] = await Promise.all([
+  const [hostname, bootId, machine, variant, newEndpointAnswers] = await Promise.all([
     talos.hostname(address),
     talos.bootId(address),
-    talos.machineStatuses([address]),
+    talos.machineStatus(address),
     runsOtherImage(node, observedNode) ? readImageVariant(context, node) : {},
     probeNewEndpoint(context, node, observedNode),
   ]);
-  if (!machine || !isUp(machine.stage)) return inStage(machine?.stage);
+  if (!isUp(machine.stage)) return inStage(machine.stage);
 
   // A reinstalled machine still has the Node of its previous installation, so only a matching boot
   // ID proves that the machine has joined.

@@ -120,15 +120,14 @@ export async function readNodeHealth(
   };
 
   const now = clusterClock.now();
-  const [[machine] = [], services, failures = [], staticPods, apiServer, ofNode = []] =
-    await Promise.all([
-      ask(talos.machineStatuses([address])),
-      ask(talos.services(address)),
-      ask(talos.controllerFailures(address)),
-      isControlPlane(node) ? ask(talos.staticPods(address)) : undefined,
-      isControlPlane(node) ? readApiServerCondition(context, node, kubernetes) : undefined,
-      ask(readKubeNodeConditions(node, kubernetes)),
-    ]);
+  const [machine, services, failures = [], staticPods, apiServer, ofNode = []] = await Promise.all([
+    ask(talos.machineStatus(address)),
+    ask(talos.services(address)),
+    ask(talos.controllerFailures(address)),
+    isControlPlane(node) ? ask(talos.staticPods(address)) : undefined,
+    isControlPlane(node) ? readApiServerCondition(context, node, kubernetes) : undefined,
+    ask(readKubeNodeConditions(node, kubernetes)),
+  ]);
   const controllers = controllerConditions(node, failures, now);
   conditions.push(
     ...(machine ? machineConditions(node, machine, services) : []),

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { pullChart, renderChart } from "../../../lib/clients/helm/charts.ts";
 import { Helm } from "../../../lib/clients/helm/install.ts";
 import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
-import { Talosctl } from "../../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../../lib/clients/talos/client.ts";
 
 const option = "--post-renderer=sh";
 const refusal = `"${option}" cannot be passed to a program`;
@@ -10,7 +10,7 @@ const refusal = `"${option}" cannot be passed to a program`;
 describe("no option is passed in place of", () => {
   const credentials = { ca: "", crt: "", key: "" };
   const release = { namespace: "a", name: option, chart: "a.tgz", values: {} };
-  const talos = new Talosctl(credentials);
+  const talos = new Talos(credentials);
   const address = "127.77.0.9";
 
   test.each<[string, () => Promise<unknown>]>([
@@ -28,6 +28,6 @@ describe("no option is passed in place of", () => {
     ],
     ["a node to drain", () => new Kubernetes(address, credentials).drain(option, 1)],
     ["an image", () => talos.pullImage(address, { reference: option, namespace: "cri" })],
-    ["a volume's path", () => talos.listFiles(address, option)],
+    ["an etcd member", () => talos.removeEtcdMember(address, option)],
   ])("%s", (_, call) => expect(call()).rejects.toThrow(refusal));
 });

@@ -56,8 +56,8 @@ describe("credentials", () => {
     const talosctl = [`cat <&3 | exec "${realTalosctl}" "$@" 3<&0 </dev/null`];
     const { run, temporaryFiles } = computer({ talosctl });
     const { stderr } = await run(`
-      const { Talosctl } = ${load("lib/clients/talos/talosctl.ts")};
-      await new Talosctl(${JSON.stringify(credentials)})
+      const { Talos } = ${load("lib/clients/talos/client.ts")};
+      await new Talos(${JSON.stringify(credentials)})
         .upgrade("${address}", "registry.example/installer:v1.13.9", { kexec: true });`);
     expect(stderr).toBe("");
     expect(methods).toContain("Upgrade");

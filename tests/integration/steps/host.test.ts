@@ -12,7 +12,7 @@ import { cluster, credentials } from "../../unit/steps/host.fixtures.ts";
 test("Kubernetes credentials are issued once, and only for a listening server", async () => {
   const context = connect(cluster, { talos: credentials });
   const issue = vi
-    .spyOn(context.talos, "kubernetesCredentials")
+    .spyOn(context.talos.api, "kubeconfig")
     .mockRejectedValueOnce(new ClientError("unavailable", "not yet"))
     .mockResolvedValue(credentials);
   const request = () =>

@@ -97,10 +97,8 @@ describe("a lost quorum", () => {
     const sim = await withBlankDisks("c1", "c3");
     sim.cluster.snapshots.length = 0;
     let hangs = true;
-    rewriteTalos("etcdStatuses", (statuses) => (hangs ? throwing(noAnswer)() : statuses));
-    rewriteTalos("machineStatuses", (all) =>
-      all.map((each) => (hangs ? { ...each, stage: "booting" } : each)),
-    );
+    rewriteTalos("etcdStatus", (status) => (hangs ? throwing(noAnswer)() : status));
+    rewriteTalos("machineStatus", (each) => (hangs ? { ...each, stage: "booting" } : each));
     startEtcdAgo(sim, 200);
     await expectEverywhere(sim, "the data that is left on c2");
 

@@ -40,7 +40,7 @@ test.each<[etcd: Partial<Service> | "absent", hasLeader: Answer, hasData: Answer
 
   const state = await answerOf(sim, async (context) => {
     const talos = Object.assign(context.talos, {
-      etcdStatuses: () => answer(hasLeader, [{ leaderId: "1" }], [{}]),
+      etcdStatus: () => answer(hasLeader, { leaderId: "1" }, {}),
       hasEtcdData: () => answer(hasData, true, false),
       componentFailures: () => answer(keepsExiting, [{ component: "etcd" }], [{ component: "kubelet" }]),
     });

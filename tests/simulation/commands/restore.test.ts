@@ -229,7 +229,7 @@ describe("restore changes nothing", () => {
     ],
     [
       "etcd's status is unknown",
-      () => rewriteTalos("etcdStatuses", throwing(noAnswer)),
+      () => rewriteTalos("etcdStatus", throwing(noAnswer)),
       ["etcd-data-unknown", "does not report its etcd as unhealthy"],
     ],
   ])("if %s", async (_, arrange, reason) => {

@@ -106,7 +106,7 @@ test("status says why a worker cannot install Talos", async () => {
 });
 
 const etcdReports = (fields: object) => () =>
-  rewriteTalos("etcdStatuses", (statuses) => statuses.map((status) => ({ ...status, ...fields })));
+  rewriteTalos("etcdStatus", (status) => ({ ...status, ...fields }));
 const membersAre = (fields: object) => () =>
   rewriteTalos("etcdMembers", (members) => members.map((member) => ({ ...member, ...fields })));
 

@@ -69,10 +69,8 @@ test("an API server that is not ready for a moment does not make an edit a repai
   sim.stack.patch("kubelet", "c2");
   const until = sim.cluster.scheduler.now + 8;
   const unmetConditions = [{ name: "staticPods", reason: "kube-apiserver not ready" }];
-  rewriteTalos("machineStatuses", (statuses) =>
-    statuses.map((each) =>
-      sim.cluster.scheduler.now < until ? { ...each, unmetConditions } : each,
-    ),
+  rewriteTalos("machineStatus", (each) =>
+    sim.cluster.scheduler.now < until ? { ...each, unmetConditions } : each,
   );
   expect((await sim.preview()).work.actions).toMatchObject([{ phase: "apply" }]);
 });

@@ -37,10 +37,10 @@ const ask = (sim: Simulation, disruption: "reboot" | "restart" = "reboot") =>
     assertQuorumWithout(context, declaredNode(sim, "c1"), disruption === "reboot"),
   );
 
-/** Until the test ends, a request that includes c2 gets no answer. */
-const silenceC2 = (sim: Simulation, method: "etcdStatuses" | "machineStatuses") =>
-  rewriteTalos<typeof method, never>(method, (answer, ...[addresses]) => {
-    if (addresses.includes(sim.machine("c2").address)) throw noAnswer;
+/** Until the test ends, a request to c2 gets no answer. */
+const silenceC2 = (sim: Simulation, method: "etcdStatus" | "machineStatus") =>
+  rewriteTalos<typeof method, never>(method, (answer, ...[address]) => {
+    if (address === sim.machine("c2").address) throw noAnswer;
     return answer;
   });
 
@@ -51,8 +51,8 @@ const failsTalosCheck = { unmetConditions: [{ name: "services", reason: "etcd no
 test.each<[string, Outcome, Arrange]>([
   ["is healthy",                         "permits", () => {}],
   ["fails Talos's check",                "waits", (sim) => rewriteMachineStatus(sim.machine("c2"), failsTalosCheck)],
-  ["does not answer",                    "waits", (sim) => silenceC2(sim, "etcdStatuses")],
-  ["is on a machine that gives no answer", "waits", (sim) => silenceC2(sim, "machineStatuses")],
+  ["does not answer",                    "waits", (sim) => silenceC2(sim, "etcdStatus")],
+  ["is on a machine that gives no answer", "waits", (sim) => silenceC2(sim, "machineStatus")],
   ["cannot be listed",                   "waits", (sim) => ignoreCalls(sim, "etcdMembers")],
 ])("if another member %s, a reboot %s", async (_, expected, arrange) => {
   const sim = await newCluster();
@@ -100,7 +100,7 @@ test.each<[ownCheckFails: boolean | undefined, "reboot" | "restart", Outcome]>([
 test("members that fail Talos's check do not excuse a member that gives no answer", async () => {
   const sim = await newCluster();
   setService(sim, "c1", "etcd", { failing: true });
-  silenceC2(sim, "etcdStatuses");
+  silenceC2(sim, "etcdStatus");
   expect(await ask(sim, "restart")).toBe("waits");
 });
 

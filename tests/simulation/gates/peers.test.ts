@@ -45,7 +45,7 @@ function markAsChanging(sim: Simulation, hostname: string): void {
 function setApiServerPod(sim: Simulation, hostname: string, input: Input): void {
   const unmetConditions = [{ name: "staticPods", reason: "kube-apiserver not ready" }];
   if (input === "False") rewriteMachineStatus(sim.machine(hostname), { unmetConditions });
-  if (input === "Unknown") ignoreCalls(sim, `machineStatuses ${hostname}`);
+  if (input === "Unknown") ignoreCalls(sim, `machineStatus ${hostname}`);
 }
 
 /** Makes a Talos controller of w1 fail again and again with this error. */

@@ -148,10 +148,8 @@ describe("a Talos whose etcd phoebe does not know", () => {
     [
       "has its own image",
       () =>
-        rewriteTalos("systemStates", (systems) =>
-          systems.map((each) =>
-            each.talosVersion === from ? { ...each, active: withEtcdImage(each.active) } : each,
-          ),
+        rewriteTalos("systemState", (each) =>
+          each.talosVersion === from ? { ...each, active: withEtcdImage(each.active) } : each,
         ),
     ],
   ])("is not proven by a member whose etcd %s", async (_, arrange) => {

@@ -87,25 +87,14 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
-  #queryAll<T>(
-    method: string,
-    addresses: readonly string[],
-    read: (machine: Machine) => T,
-    through = addresses[0],
-  ) {
-    return this.process.call(this.callName(method, addresses[0] as string), () =>
-      addresses.map((address) => read(this.connect(address, through))),
-    );
-  }
-
   probe(address: string) {
     return this.query("probe", address, () => "trusted" as const).catch((error) =>
       error === untrusted ? ("untrusted" as const) : ("unreachable" as const),
     );
   }
 
-  systemStates(addresses: readonly string[]) {
-    return this.#queryAll("systemStates", addresses, (machine) => ({
+  systemState(address: string) {
+    return this.query("systemState", address, (machine) => ({
       ...machine.image,
       reportedSchematic: schematicTextOf(machine.image.schematicId),
       ...status.configsOf(machine),
@@ -128,8 +117,8 @@ class FakeTalosQueries implements TalosQueries {
     return this.query("bootId", address, ({ bootId }) => bootId);
   }
 
-  machineStatuses(addresses: readonly string[], through?: string) {
-    return this.#queryAll("machineStatuses", addresses, status.machineStatusOf, through);
+  machineStatus(address: string, through?: string) {
+    return this.query("machineStatus", address, status.machineStatusOf, through);
   }
 
   services(address: string) {
@@ -275,7 +264,7 @@ class FakeTalosQueries implements TalosQueries {
     });
   }
 
-  etcdStatuses(addresses: readonly string[], through: string) {
+  etcdStatus(address: string, through?: string) {
     const { cluster } = this;
     const read = (machine: Machine) => {
       const member = cluster.memberOf(machine);
@@ -293,7 +282,7 @@ class FakeTalosQueries implements TalosQueries {
         storageVersion: `3.${cluster.etcdDataMinor}.0`,
       };
     };
-    return this.#queryAll("etcdStatuses", addresses, read, through);
+    return this.query("etcdStatus", address, read, through);
   }
 
   validateConfig(address: string, text: string) {

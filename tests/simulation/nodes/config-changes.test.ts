@@ -282,9 +282,10 @@ describe("an old, unrelated fault", () => {
   test("does not hide that a rollback has yet to take effect", async () => {
     const sim = await Simulation.running();
     const old = { name: "time", reason: "not synchronized" };
-    rewriteTalos("machineStatuses", (statuses) =>
-      statuses.map((status) => ({ ...status, unmetConditions: [...status.unmetConditions, old] })),
-    );
+    rewriteTalos("machineStatus", (status) => ({
+      ...status,
+      unmetConditions: [...status.unmetConditions, old],
+    }));
     const { staticPodConfig } = sim.machine("c1");
     sim.stack.patch("crashApiServer", "c1");
     sim.before(

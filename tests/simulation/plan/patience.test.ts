@@ -123,10 +123,8 @@ test.each([1, 3])("one of %i members that reports that it boots is waited for", 
   const last = sim.machine(`c${size}`);
   last.etcdDownCause = "clock";
   sim.injectFor(300, "etcdDown", last.hostname);
-  rewriteTalos("machineStatuses", (all, addresses) =>
-    all.map((each, index) =>
-      addresses[index] === last.address && !last.etcd.value ? { ...each, stage: "booting" } : each,
-    ),
+  rewriteTalos("machineStatus", (each, asked) =>
+    asked === last.address && !last.etcd.value ? { ...each, stage: "booting" } : each,
   );
   if (size > 1) sim.stack.patch("needsReboot", "c1");
   expect((await converge(sim)).seconds).toBeGreaterThan(300);

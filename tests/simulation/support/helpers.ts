@@ -208,19 +208,15 @@ export function rewriteTalos<
 
 /** Until the test ends, overrides fields of the status that a machine's etcd member reports. */
 export function rewriteEtcdStatus({ address }: Machine, fields: Partial<EtcdStatus>): void {
-  rewriteTalos("etcdStatuses", (statuses, addresses) =>
-    statuses.map((status, index) =>
-      addresses[index] === address ? { ...status, ...fields } : status,
-    ),
+  rewriteTalos("etcdStatus", (status, asked) =>
+    asked === address ? { ...status, ...fields } : status,
   );
 }
 
 /** Until the test ends, overrides fields of the status that Talos reports for a machine. */
 export function rewriteMachineStatus({ address }: Machine, fields: Partial<MachineStatus>): void {
-  rewriteTalos("machineStatuses", (statuses, addresses) =>
-    statuses.map((status, index) =>
-      addresses[index] === address ? { ...status, ...fields } : status,
-    ),
+  rewriteTalos("machineStatus", (status, asked) =>
+    asked === address ? { ...status, ...fields } : status,
   );
 }
 

@@ -185,8 +185,8 @@ describe("a worker's labels and taints", () => {
     const sim = await smallCluster();
     const { address } = sim.addNode("w2");
     const lie = (config: string) => patchConfig(parseConfig(config), claimsTrust).text;
-    rewriteTalos("systemStates", (states, [asked]) =>
-      states.map((state) => (asked === address ? { ...state, active: lie(state.active) } : state)),
+    rewriteTalos("systemState", (state, asked) =>
+      asked === address ? { ...state, active: lie(state.active) } : state,
     );
     await sim.up();
     expect(sim.nodeObject("w2").metadata.labels).not.toHaveProperty([trusted]);
@@ -339,9 +339,10 @@ describe("what a worker's Talos API reports", () => {
   async function withLyingWorker(lie: Lie) {
     const sim = await smallCluster({ workers: 2 });
     const { address } = sim.machine("w2");
-    rewriteTalos("systemStates", (states, addresses) =>
-      states.map((state, index) => ({ ...state, ...(addresses[index] === address && lie(state)) })),
-    );
+    rewriteTalos("systemState", (state, asked) => ({
+      ...state,
+      ...(asked === address && lie(state)),
+    }));
     return sim;
   }
 

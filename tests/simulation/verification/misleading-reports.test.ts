@@ -57,10 +57,8 @@ describe("a new schematic whose extension service waits for its config", () => {
     const sim = await Simulation.running({ workers: 1 });
     const isAwaitingAt = (address = "") =>
       isAwaitingServiceConfig(sim.cluster.machineAt(address) as Machine);
-    rewriteTalos("machineStatuses", (statuses, addresses) =>
-      statuses.map((status, index) =>
-        isAwaitingAt(addresses[index]) ? { ...status, stage: "booting" } : status,
-      ),
+    rewriteTalos("machineStatus", (status, asked) =>
+      isAwaitingAt(asked) ? { ...status, stage: "booting" } : status,
     );
     rewriteTalos("services", (services, address) =>
       isAwaitingAt(address) ? [...services, { name, state: "Waiting", healthy: false }] : services,

@@ -5,7 +5,7 @@ import { causeOfEtcdError } from "../../../lib/rollout/observe/etcd-rules.ts";
 
 /** Go repeats the message of a panic, but not its error. */
 const panic = (msg: string, error: string) =>
-  `c1: ${JSON.stringify({ level: "panic", msg, error })}\nc1: panic: ${msg}`;
+  `${JSON.stringify({ level: "panic", msg, error })}\npanic: ${msg}`;
 
 test.each([
   [panic("failed to open database", "invalid database"), "damaged"],

@@ -75,7 +75,7 @@ function selectAction(
  * Whether a directory has, or may have, a file that is not empty.
  *
  * @param wasListed - Whether `root` appeared in its parent's listing. If `root` is then not found,
- *   it is assumed to have content, because talosctl alters file names that it cannot print.
+ *   it is assumed to have content, because the client removes line breaks from file names.
  */
 export async function hasContent(
   talos: TalosQueries,

@@ -7,11 +7,10 @@ import { join } from "node:path";
 import * as x509 from "@peculiar/x509";
 import { execa } from "execa";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { writeScript } from "../../../../lab/shell.ts";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { canConnect } from "../../../../lib/clients/net/sockets.ts";
-import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../../../lib/clients/talos/client.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { project } from "../../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
@@ -30,7 +29,7 @@ const route = (host: string) => (host === absent ? undefined : loopback);
 afterEach(() => void vi.unstubAllEnvs());
 
 /** Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. */
-async function startNode({ requiresCertificate = false } = {}) {
+async function startNode() {
   const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
   const names = [ipv4, ipv6, loopback, "127.0.0.1"].map((value) => ({
@@ -48,7 +47,7 @@ async function startNode({ requiresCertificate = false } = {}) {
     cert,
     ca: cert,
     requestCert: true,
-    rejectUnauthorized: requiresCertificate,
+    rejectUnauthorized: false,
     ALPNProtocols: ["h2", "http/1.1"],
   };
   for (const port of [6443, 50000]) {
@@ -59,22 +58,6 @@ async function startNode({ requiresCertificate = false } = {}) {
   }
   return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
 }
-
-test.each([
-  { requiresCertificate: true, kind: "untrusted" },
-  { requiresCertificate: false, kind: "unavailable" },
-])(
-  "a broken pipe is $kind if a client certificate is required: $requiresCertificate",
-  async ({ requiresCertificate, kind }) => {
-    const folder = project();
-    writeScript(join(folder, "talosctl"), [
-      "echo 'error getting server version: write tcp: write: broken pipe' >&2; exit 1",
-    ]);
-    vi.stubEnv("PATH", folder);
-    const talos = new Talosctl(await startNode({ requiresCertificate }));
-    await expect(talos.maintenanceStage(loopback)).rejects.toMatchObject({ kind });
-  },
-);
 
 describe.each([
   ["socks5", startSocksProxy],
@@ -87,14 +70,14 @@ describe.each([
 
     expect(await api.get("/readyz")).toBe("ok");
     expect(await api.certificateNames()).toContain(address);
-    expect(await new Talosctl(credentials).probe(address)).toBe("trusted");
+    expect(await new Talos(credentials).probe(address)).toBe("trusted");
   });
 
   test("the certificate must name the destination, not the proxy", async () => {
     useProxy(await startProxy(route));
     const credentials = await startNode();
     await expect(new Kubernetes(impostor, credentials).get("/")).rejects.toThrow("altnames");
-    expect(await new Talosctl(credentials).probe(impostor)).toBe("untrusted");
+    expect(await new Talos(credentials).probe(impostor)).toBe("untrusted");
   });
 
   test("probes tell a running machine from an absent one", async () => {
@@ -102,7 +85,7 @@ describe.each([
     const credentials = await startNode();
     expect(await canConnect(`https://[${ipv6}]:6443`)).toBe(true);
     expect(await canConnect(`https://${absent}:6443`)).toBe(false);
-    expect(await new Talosctl(credentials).probe(absent)).toBe("unreachable");
+    expect(await new Talos(credentials).probe(absent)).toBe("unreachable");
   });
 
   test("a failed login names the proxy without its password", async () => {

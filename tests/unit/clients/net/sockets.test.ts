@@ -6,7 +6,7 @@ import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { proxyFor } from "../../../../lib/clients/net/proxy.ts";
 import { canConnect, inspectTls, isTlsError } from "../../../../lib/clients/net/sockets.ts";
-import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../../../lib/clients/talos/client.ts";
 import { listen, startHttpProxy } from "../../../proxies.ts";
 import { ipv4, noCredentials, useProxy } from "./sockets.fixtures.ts";
 
@@ -73,7 +73,7 @@ test.each(["socks4", "socks5h"])(
   "a %s proxy, which talosctl cannot use, is refused",
   async (scheme) => {
     useProxy(`${scheme}://127.0.0.1:1`);
-    await expect(new Talosctl(noCredentials).probe(ipv4)).rejects.toThrow("socks5://");
+    await expect(new Talos(noCredentials).probe(ipv4)).rejects.toThrow("socks5://");
   },
 );
 

@@ -1,49 +1,44 @@
 import { expect, test } from "vitest";
-import { argv } from "../../../../lib/clients/arguments.ts";
 import type { Service } from "../../../../lib/clients/talos/api.ts";
 import {
+  type DiagnosticApi,
   readApiServerState,
   readComponentErrors,
   readComponentFailures,
   readOsSettings,
-  type TalosReader,
 } from "../../../../lib/clients/talos/diagnostics.ts";
-import {
-  findControllerFailures,
-  findExit,
-  findLastError,
-} from "../../../../lib/clients/talos/logs.ts";
+import { findExit, findLastError } from "../../../../lib/clients/talos/logs.ts";
 
 type Answers = Record<string, string | object>;
 
 /**
- * Returns a fake Talos client. `answers` maps a resource type to its specs by ID, or a talosctl
- * command to its output. Any other request fails.
+ * Returns a fake Talos client. `answers` maps a resource type to its specs by ID, or another
+ * request to its answer. Any other request fails.
  */
-function talosWith(answers: Answers): TalosReader {
+function talosWith(answers: Answers): DiagnosticApi {
   const answer = async (key: string) => answers[key] ?? Promise.reject(new Error(`no ${key}`));
   return {
     get: async (_, type) =>
       Object.entries(await answer(type)).map(([id, spec]) => ({
-        metadata: { id, version: 1 },
+        metadata: { id },
         spec,
       })),
-    async controllerFailures(address) {
-      return findControllerFailures(await this.call(address, argv`logs controller-runtime`));
-    },
-    call: async (_, args) => String(await answer(args.join(" ").replace(/ --tail.*/, ""))),
+    readFile: async (_, path) => String(await answer(`read ${path}`)),
+    log: async (_, id) => String(await answer(`logs ${id}`)),
+    kernelLog: async () => String(await answer("dmesg")),
+    containers: async () => (await answer("containers")) as { id: string; status: string }[],
     services: async () => (await answer("service")) as Service[],
   };
 }
 
 const address = "192.0.2.1";
-const log = (...lines: string[]) => lines.map((line) => `${address}: ${line}\n`).join("");
+const log = (...lines: string[]) => lines.map((line) => `${line}\n`).join("");
 const fatal = (error: string) =>
   `E0101 10:00:00.000000       1 run.go:72] "command failed" err=${JSON.stringify(error)}`;
 const machine = (stage: string, ready = false) => ({ machine: { stage, status: { ready } } });
 const running = { running: true };
 const pod = "kube-system/kube-apiserver-c1";
-const podLogCommand = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
+const podLogCommand = `logs ${pod}:kube-apiserver:0123456789ab`;
 const exited = { terminated: { exitCode: 1, containerID: "containerd://0123456789abcdef" } };
 const podWith = (state: object, startTime = "10:00", restartCount = 2) => ({
   staticpodstatuses: {
@@ -178,13 +173,10 @@ test("quotes each service and pod that does not work, also one without a log", a
 });
 
 const containers = (...states: string[]) => ({
-  "containers --kubernetes": [
-    "NODE   NAMESPACE   ID   IMAGE   PID   STATUS",
-    `${address}   k8s.io   ${pod}   pause   1   SANDBOX_READY`,
-    ...states.map(
-      (state) => `${address}   k8s.io   └─ ${pod}:kube-apiserver:01   a   0   ${state}`,
-    ),
-  ].join("\n"),
+  containers: [
+    { id: pod, status: "SANDBOX_READY" },
+    ...states.map((status) => ({ id: `${pod}:kube-apiserver:01`, status })),
+  ],
 });
 
 test.each([
@@ -194,7 +186,6 @@ test.each([
   ["down", "the boot has not reached containerd", booting],
   ["unknown", "containerd restarts", { services: {} }],
   ["unknown", "containerd does not know", containers("CONTAINER_UNKNOWN")],
-  ["unknown", "the output is unreadable", { "containers --kubernetes": "" }],
   ["unknown", "a call fails", {}],
 ])("the API server is %s if %s", async (state, _, answers) => {
   expect(await readApiServerState(talosWith({ ...crashing, ...answers }), address)).toBe(state);

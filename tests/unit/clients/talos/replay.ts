@@ -2,7 +2,7 @@
  * Answers a client's talosctl calls with what real Talos 1.14.1 nodes answered. It replaces only
  * `spawn`, so the test file must call `vi.mock("node:child_process")`.
  *
- * A file in `recorded/` has the command on its first line, then standard output, then optionally
+ * A text file in `recorded/` has the command on its first line, then standard output, then optionally
  * `--- stderr` with standard error and `--- exit N`. Trailing spaces are part of the answer. The
  * nodes are c1 to c3 and the worker w1, and 10.5.0.10 is their virtual IP.
  */
@@ -13,11 +13,11 @@ import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { finished } from "node:stream/promises";
 import { expect, onTestFinished, vi } from "vitest";
-import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../../../lib/clients/talos/client.ts";
 
 export const [c1, c2, c3, w1] = ["10.5.0.11", "10.5.0.12", "10.5.0.13", "10.5.0.21"];
 
-export const talos = new Talosctl({ ca: "ca", crt: "crt", key: "key" });
+export const talos = new Talos({ ca: "", crt: "", key: "" });
 
 /** One run of talosctl. */
 export interface Answer {
@@ -28,24 +28,16 @@ export interface Answer {
   readonly exitCode?: number;
 }
 
-/** Returns the arguments that send a command straight to a configured node. */
-export const to = (address: string, command: string) =>
-  `${command} --nodes ${address} --endpoints ${address}`;
-
-/**
- * Reads a file in `recorded/`.
- *
- * @param command - Replaces the recorded command, to use the answer for another request.
- */
-export function recorded(name: string, command?: string): Answer {
+/** Reads a text file in `recorded/`. */
+export function recorded(name: string): Answer {
   const text = readFileSync(new URL(`recorded/${name}.txt`, import.meta.url), "utf8");
   const format = /^\$ talosctl (.*?)\n(.*?)(?:--- stderr\n(.*?))?(?:--- exit (\d+)\n)?$/s;
   const [, firstLine = "", stdout = "", stderr, exitCode = 0] = format.exec(text) ?? [];
-  const recordedCommand = firstLine
+  const command = firstLine
     .replace(/ +#.*/, "")
     .replace(" -n ", " --nodes ")
     .replace(" -e ", " --endpoints ");
-  return { command: command ?? recordedCommand, stdout, stderr, exitCode: Number(exitCode) };
+  return { command, stdout, stderr, exitCode: Number(exitCode) };
 }
 
 /** Changes a recorded answer's output, for a case that was not recorded. */
@@ -64,7 +56,6 @@ export function replay(...answers: Answer[]): void {
     const answer = answers.find((candidate) => candidate.command === command);
     return fakeProcess(answer ?? { command, stdout: "", stderr: "no answer", exitCode: 1 });
   });
-  // Checked afterwards, because some readers treat a failed call as an unknown state.
   onTestFinished(() => {
     expect([...sent].sort()).toEqual(answers.map(({ command }) => command).sort());
   });

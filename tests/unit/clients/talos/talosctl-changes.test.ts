@@ -1,14 +1,14 @@
 /** The exact talosctl commands that reboot a node, erase its data or change etcd. */
 import { beforeEach, expect, test, vi } from "vitest";
 import { ProgramError, runProgram } from "../../../../lib/clients/process.ts";
-import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { Talos } from "../../../../lib/clients/talos/client.ts";
 
 vi.mock("../../../../lib/clients/process.ts", async (original) => ({
   ...(await original<object>()),
   runProgram: vi.fn(),
 }));
 
-const talos = new Talosctl({ ca: "ca", crt: "crt", key: "key" });
+const talos = new Talos({ ca: "ca", crt: "crt", key: "key" });
 const node = "192.0.2.1";
 const partitions = [{ label: "EPHEMERAL", device: "/dev/sda4" }];
 const commands = () => vi.mocked(runProgram).mock.calls.map(([, args]) => args.join(" "));
@@ -76,11 +76,6 @@ test.each<[string, () => Promise<unknown>, string]>([
 test("a reset without partitions is not sent, because it would wipe the whole disk", async () => {
   await expect(talos.reset(node, { partitions: [], graceful: false })).rejects.toThrow();
   expect(commands()).toEqual([]);
-});
-
-test("a directory that cannot be listed does not count as empty", async () => {
-  vi.mocked(runProgram).mockRejectedValue(new Error("permission denied"));
-  await expect(talos.listFiles(node, "/var/lib/rook")).rejects.toThrow("permission denied");
 });
 
 test("talosctl 1.13 cannot install without a reboot", async () => {

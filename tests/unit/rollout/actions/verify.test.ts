@@ -58,7 +58,7 @@ test.each(rowsOf("passes", "fails", "fails", "fails"))(
   },
 );
 
-test.each(["machineStatuses w1", "controllerFailures w1", "GET /api/v1/nodes"])(
+test.each(["machineStatus w1", "controllerFailures w1", "GET /api/v1/nodes"])(
   "a node does not pass while %s gets no answer",
   async (call) => {
     const sim = await smallCluster();

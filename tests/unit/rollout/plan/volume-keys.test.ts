@@ -3,7 +3,7 @@
  * so they are checked afterwards. A `final` failure is one that waiting does not fix.
  */
 import { describe, expect, test } from "vitest";
-import { readOsSettings, type TalosReader } from "../../../../lib/clients/talos/diagnostics.ts";
+import { type DiagnosticApi, readOsSettings } from "../../../../lib/clients/talos/diagnostics.ts";
 import {
   changedOsSettings,
   findIneffectiveSettings,
@@ -36,7 +36,7 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
       encryptionFailedSyncs: ["error adding key slot 1 *keys.TPM: none"],
     };
     const talos = { get: async () => [{ metadata: { id: "STATE" }, spec }] };
-    const status = await readOsSettings(talos as unknown as TalosReader, "", ["volume"]);
+    const status = await readOsSettings(talos as unknown as DiagnosticApi, "", ["volume"]);
     const both = config(`${nodeId}, ${tpm}`);
     const [id] = changedOsSettings(config(nodeId), both);
     expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, isPermanent: true }]);

@@ -1,0 +1,23 @@
+package machine_test
+
+import (
+	"testing"
+
+	"github.com/cosi-project/runtime/pkg/resource"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func TestUnknownResourceTypeIsRefused(t *testing.T) {
+	t.Parallel()
+
+	const address = "127.201.0.187"
+
+	awaitStage(t, addMachine(t, newLab(t, t.TempDir()).machines, address), "maintenance")
+
+	kind := resource.NewMetadata("runtime", "Unknowns.talos.dev", "", resource.VersionUndefined)
+	_, err := dialInsecure(t, address).COSI.List(t.Context(), kind)
+	require.Equal(t, codes.PermissionDenied, status.Code(err))
+	require.ErrorContains(t, err, `resource type "Unknowns.talos.dev" is not supported`)
+}

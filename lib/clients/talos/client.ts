@@ -1,0 +1,213 @@
+/** The Talos client. It reads through the API (reader.ts), and changes nodes through talosctl. */
+
+import { mkdtempSync, renameSync, rmSync } from "node:fs";
+import { ClientError } from "../../util/errors.ts";
+import { type Arguments, argv } from "../arguments.ts";
+import type { Credentials } from "../credentials.ts";
+import { apiServerUrl } from "../kubernetes/client.ts";
+import { ProgramError, type ProgramOptions, runProgram } from "../process.ts";
+import type {
+  ApplyOptions,
+  Image,
+  KubernetesUpgrade,
+  ResetOptions,
+  SnapshotFile,
+  TalosClient,
+} from "./api.ts";
+import { required, talosctlError } from "./errors.ts";
+import { TalosReader } from "./reader.ts";
+
+const hourInSeconds = 3600;
+
+interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine" | "signal"> {
+  /** What talosctl reads as /dev/stdin. */
+  readonly input?: string;
+}
+
+/**
+ * Adds the requests that talosctl makes: changes, their dry runs, and downloads of etcd's data.
+ * talosctl knows how each version of Talos wants them. It gets credentials and configs by file
+ * descriptor. Failures are `ClientError`s.
+ */
+export class Talos extends TalosReader implements TalosClient {
+  readonly #credentials: Credentials;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(credentials: Credentials, signal?: AbortSignal) {
+    super(credentials, signal);
+    this.#credentials = credentials;
+    this.#signal = signal;
+  }
+
+  /** Runs talosctl against a configured node, and returns its standard output. */
+  async call(address: string, args: Arguments, options: CallOptions = {}) {
+    const target = argv`--nodes ${address} --endpoints ${address}`;
+    const talosconfig = {
+      context: "phoebe",
+      contexts: { phoebe: { endpoints: [], ...this.#credentials } },
+    };
+    return this.#run(argv`${args} ${target} --talosconfig /dev/fd/3`, options, [
+      JSON.stringify(talosconfig),
+    ]);
+  }
+
+  async #run(args: Arguments, options: CallOptions, files: string[]) {
+    const { input = "", timeout = 20, onLine } = options;
+    const signals = [this.#signal, options.signal].filter((each) => each !== undefined);
+    try {
+      return await runProgram("talosctl", args, {
+        timeout,
+        onLine,
+        signal: signals.length > 1 ? AbortSignal.any(signals) : signals[0],
+        inputs: [input, ...files],
+        reopensInput: true,
+      });
+    } catch (error) {
+      throw error instanceof ProgramError ? talosctlError(error.message) : error;
+    }
+  }
+
+  async snapshotEtcd(address: string, file: string) {
+    await this.call(address, argv`etcd snapshot ${file}`, { timeout: hourInSeconds / 2 });
+  }
+
+  async copyEtcdDatabase(address: string, file: string) {
+    const folder = mkdtempSync(`${file}.`);
+    try {
+      await this.call(address, argv`copy /var/lib/etcd/member/snap/db ${folder}`, {
+        timeout: hourInSeconds,
+      });
+      renameSync(`${folder}/db`, file);
+    } finally {
+      rmSync(folder, { recursive: true, force: true });
+    }
+  }
+
+  /**
+   * Sends a machine config. Discards talosctl's output, because a dry run prints a diff that
+   * contains secrets.
+   */
+  async applyConfig(address: string, config: string, options: ApplyOptions) {
+    const args = argv`apply-config --file /dev/stdin`;
+    const call = { input: config, timeout: options.mode === "try" ? 15 : 60 };
+    if (options.mode === "maintenance") {
+      await this.#run(argv`${args} --nodes ${address} --insecure`, call, []);
+      return;
+    }
+    const flag =
+      options.mode === "try"
+        ? argv`--timeout=${options.timeoutSeconds}s`
+        : options.dryRun && argv`--dry-run`;
+    await this.call(address, argv`${args} ${flag} --mode=${options.mode}`, call);
+  }
+
+  validateConfig(address: string, config: string) {
+    return this.applyConfig(address, config, { mode: "staged", dryRun: true });
+  }
+
+  async pullImage(address: string, { reference, namespace }: Image) {
+    await this.call(address, argv`image pull --namespace ${namespace} ${reference}`, {
+      timeout: hourInSeconds,
+    });
+  }
+
+  async install(address: string, image: string) {
+    const args = argv`upgrade --image ${image} --drain=false --wait=false --no-reboot`;
+    try {
+      await this.call(address, args, { timeout: hourInSeconds });
+      return true;
+    } catch (error) {
+      if ((error as Error).message.includes("unknown flag: --no-reboot")) return false;
+      throw withoutInstallerLog(error, address);
+    }
+  }
+
+  async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
+    const flags = [!how.kexec && argv`--reboot-mode=powercycle`, how.force && argv`--force`];
+    const args = argv`upgrade --image ${image} --drain=false --wait=false ${flags}`;
+    await this.call(address, args, { timeout: hourInSeconds }).catch((error) => {
+      throw withoutInstallerLog(error, address);
+    });
+  }
+
+  async reboot(address: string, { kexec } = { kexec: true }) {
+    await this.call(address, argv`reboot --wait=false ${!kexec && argv`--mode=powercycle`}`);
+  }
+
+  async restartKubelet(address: string) {
+    await this.call(address, argv`service kubelet restart`);
+  }
+
+  async reset(address: string, { partitions, graceful }: ResetOptions) {
+    // Without any label, talosctl would wipe the whole disk.
+    required(partitions[0], "partitions");
+    const labels = partitions.map(({ label }) => argv`--system-labels-to-wipe=${label}`);
+    const args = argv`reset --graceful=${String(graceful)} --reboot --wait=false ${labels}`;
+    await this.call(address, args);
+  }
+
+  async bootstrap(address: string, snapshot?: SnapshotFile) {
+    const args =
+      snapshot &&
+      argv`--recover-from=${snapshot.path} --recover-skip-hash-check=${String(!snapshot.hasChecksum)}`;
+    const options = { timeout: snapshot && hourInSeconds };
+    await this.call(address, argv`bootstrap ${args}`, options).catch((error: Error) => {
+      // "rejected" tells the caller that etcd was not started, so that a retry is safe.
+      throw /connection refused/.test(error.message)
+        ? new ClientError("rejected", error.message)
+        : error;
+    });
+  }
+
+  async disarmEtcdAlarms(address: string) {
+    await this.call(address, argv`etcd alarm disarm`);
+  }
+
+  async removeEtcdMember(address: string, memberId: string) {
+    await this.call(address, argv`etcd remove-member ${memberId}`);
+  }
+
+  async upgradeKubernetes(
+    address: string,
+    { from, to, repositories, onProgress, signal }: KubernetesUpgrade,
+  ) {
+    const flags = [
+      argv`--from=${from} --to=${to}`,
+      // Use the node's own API server: the cluster's endpoint may depend on workloads.
+      argv`--endpoint=${apiServerUrl(address)}`,
+      argv`--upgrade-kubelet=false --with-docs=false --with-examples=false`,
+      // By default, talosctl deletes the objects of manifests that have left the machine config.
+      argv`--manifests-no-prune`,
+      Object.entries(repositories).map(([component, image]) => imageFlag(component, image)),
+    ];
+    const args = argv`upgrade-k8s ${flags}`;
+    // Between its progress lines, talosctl prints manifests, which may hold Secrets.
+    const onLine = (line: string) => {
+      if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
+    };
+    await this.call(address, args, { timeout: 4 * hourInSeconds, onLine, signal });
+  }
+}
+
+/**
+ * Reduces the error of a failed installer to the installer's last line, which has the cause.
+ * talosctl relays the whole log, each line after the node's address, and then the exit code.
+ */
+function withoutInstallerLog(error: unknown, address: string): unknown {
+  if (!(error instanceof ClientError)) return error;
+  const lines = error.message.split(`${address}: `);
+  const cause = lines[lines.findIndex((line) => /^Exit code: [1-9]/.test(line)) - 1]?.trim();
+  return cause ? new ClientError(error.kind, `the installer failed: ${cause}`) : error;
+}
+
+function imageFlag(component: string, repository: string): Arguments {
+  const flag = {
+    "kube-apiserver": argv`--apiserver-image=${repository}`,
+    "kube-controller-manager": argv`--controller-manager-image=${repository}`,
+    "kube-scheduler": argv`--scheduler-image=${repository}`,
+    "kube-proxy": argv`--proxy-image=${repository}`,
+    kubelet: argv`--kubelet-image=${repository}`,
+  }[component];
+  if (!flag) throw new Error(`talosctl has no flag for the image of ${component}`);
+  return flag;
+}

@@ -1,0 +1,122 @@
+/**
+ * Answers the client's gRPC calls in memory. It replaces only the connection, so the test file must
+ * mock `lib/clients/talos/connection.ts`.
+ *
+ * The YAML files in `recorded/` have the calls that real machines answered. They were written by
+ * `tests/acceptance/record.ts`, in a cluster of c1, c2 and the worker w1.
+ */
+
+import { readFileSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
+import {
+  create,
+  type DescMethod,
+  fromJson,
+  type JsonValue,
+  type Message,
+  toBinary,
+  toJson,
+} from "@bufbuild/protobuf";
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { expect, onTestFinished, vi } from "vitest";
+import { parse } from "yaml";
+import { openTransport } from "../../../../lib/clients/talos/connection.ts";
+import { type ResourceType, resourceTypes } from "../../../../lib/clients/talos/resources.ts";
+import { MachineConfigSpecSchema } from "../../../../sdks/talos-api/resource/config/config_pb.js";
+import type { Answer } from "./replay.ts";
+
+/** A call and its answer, in protobuf's JSON format. */
+export interface Call {
+  /** For example `MachineService.Version`. Without it, any method matches. */
+  readonly method?: string;
+  /** Without it, any request matches. */
+  readonly request?: object;
+  readonly responses?: readonly object[];
+  /** The content of a file or a log, instead of `responses`. */
+  readonly text?: string;
+  /** The status of a failed call. */
+  readonly code?: keyof typeof Code;
+  readonly error?: string;
+}
+
+/** Reads the calls in `recorded/<version>/<situation>.yaml`. */
+export const recordedCalls = (version: string, situation: string): Call[] =>
+  parse(readFileSync(new URL(`recorded/${version}/${situation}.yaml`, import.meta.url), "utf8"));
+
+/** Answers a listing of resources with these specs, by their IDs. */
+export function resources(name: ResourceType, specs: Record<string, unknown> = {}): Call {
+  const [namespace, type] = resourceTypes[name];
+  const responses = Object.entries(specs).map(([id, spec]) => ({
+    resource: { metadata: { id }, spec: { yamlSpec: JSON.stringify(spec) } },
+  }));
+  return { method: "State.List", request: { namespace, type }, responses };
+}
+
+/** Answers the listing of the machine configs with these texts, by their IDs. */
+export function machineConfigs(texts: Record<string, string>): Call {
+  const responses = Object.entries(texts).map(([id, text]) => {
+    const spec = create(MachineConfigSpecSchema, { yamlMarshalled: Buffer.from(text) });
+    const protoSpec = Buffer.from(toBinary(MachineConfigSpecSchema, spec)).toString("base64");
+    return { resource: { metadata: { id }, spec: { protoSpec } } };
+  });
+  const request = { namespace: "config", type: "MachineConfigs.config.talos.dev" };
+  return { method: "State.List", request, responses };
+}
+
+/** Answers a unary method of `MachineService`. */
+export const unary = (name: string, message: object): Call => ({
+  method: `MachineService.${name}`,
+  responses: [{ messages: [message] }],
+});
+
+/** Serves the resources that `talosctl get -o json` printed. */
+export function printedResources({ stdout }: Answer): Call {
+  const documents = stdout.split(/^(?=\{$)/m).map((text) => JSON.parse(text));
+  const { namespace, type } = documents[0].metadata;
+  const responses = documents.map(({ metadata: { id }, spec }) => ({
+    resource: { metadata: { id: String(id) }, spec: { yamlSpec: JSON.stringify(spec) } },
+  }));
+  return { method: "State.List", request: { namespace, type }, responses };
+}
+
+/** Serves the log or file that talosctl printed, without the node's address before each line. */
+export const printedText = (name: string, { stdout }: Answer, request?: object): Call => ({
+  method: `MachineService.${name}`,
+  request,
+  text: stdout.replace(/^[\d.]+: /gm, ""),
+});
+
+/** Answers each request with the last call that matches. A request without one fails the test. */
+export function serve(...calls: (Call | readonly Call[])[]): void {
+  const unexpected: object[] = [];
+  const answer = (method: DescMethod, input: Message) => {
+    const name = `${method.parent.name}.${method.name}`;
+    const sent = toJson(method.input, create(method.input, input));
+    const call = calls
+      .flat()
+      .findLast(
+        (each) => (each.method ?? name) === name && isDeepStrictEqual(each.request ?? sent, sent),
+      );
+    if (!call) unexpected.push({ name, sent });
+    return responsesOf(call ?? { code: "Internal" }).map((json) =>
+      fromJson(method.output, json as JsonValue),
+    );
+  };
+  const transport = {
+    async unary(...[method, , , , input]: Parameters<Transport["unary"]>) {
+      return { message: answer(method, input as Message)[0] };
+    },
+    async stream(...[method, , , , inputs]: Parameters<Transport["stream"]>) {
+      const { value } = await inputs[Symbol.asyncIterator]().next();
+      return { message: answer(method, value) };
+    },
+  };
+  vi.mocked(openTransport).mockResolvedValue(transport as unknown as Transport);
+  // Checked afterwards, because some readers treat a failed call as an unknown state.
+  onTestFinished(() => expect(unexpected).toEqual([]));
+}
+
+function responsesOf({ responses = [], text, code, error = "" }: Call): readonly object[] {
+  if (code) throw new ConnectError(error, Code[code], { "grpc-status": String(Code[code]) });
+  return text === undefined ? responses : [{ bytes: Buffer.from(text).toString("base64") }];
+}

@@ -1,0 +1,398 @@
+/** Tests the client's reads with answers of which there is no recording. */
+
+import { gzipSync } from "node:zlib";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { kubeconfigFor } from "../../../../lib/clients/credentials.ts";
+import { plainSchematic } from "../../../../lib/clients/talos/api.ts";
+import { openTransport } from "../../../../lib/clients/talos/connection.ts";
+import { type Call, machineConfigs, resources, serve, unary } from "./fake-api.ts";
+import { c1, c2, talos } from "./replay.ts";
+
+vi.mock("../../../../lib/clients/talos/connection.ts");
+
+/** Gives every call an empty answer. */
+const nothing: Call = {};
+const file = (path: string, text: string) => ({
+  method: "MachineService.Read",
+  request: { path },
+  text,
+});
+const version = (tag: string, arch = "amd64") => unary("Version", { version: { tag, arch } });
+const listing = (...responses: object[]) => ({ method: "MachineService.List", responses });
+const unknownType = {
+  code: "PermissionDenied",
+  error: 'resource type "A" is not supported',
+} as const;
+
+describe("errors", () => {
+  test.each([
+    "configs",
+    "hostname",
+    "bootId",
+    "services",
+    "hasEtcdData",
+    "hasKubeletCertificate",
+    "etcdMembers",
+    "etcdStatus",
+    "machineStatus",
+    "sandboxImage",
+    "maintenanceStage",
+    "existingInstallation",
+    "partitions",
+  ] as const)("%s fails on an empty answer", async (method) => {
+    serve(nothing);
+    await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  test.each<[Call["code"], string, string]>([
+    ["Unimplemented", "unknown method", "unsupported"],
+    ["PermissionDenied", 'resource type "A" is not supported', "unsupported"],
+    ["PermissionDenied", 'namespace "a" is not supported', "unsupported"],
+    ["PermissionDenied", "no request forwarding", "unavailable"],
+    ["PermissionDenied", "not authorized", "unavailable"],
+    ["InvalidArgument", "invalid", "rejected"],
+    ["Unavailable", "x509: certificate signed by unknown authority", "untrusted"],
+    ["Unavailable", "x509: certificate has expired or is not yet valid", "certificate"],
+    ["Unknown", "etcd: x509: certificate signed by unknown authority", "unavailable"],
+  ])("the status %s with %j is %s", async (code, error, kind) => {
+    serve({ code, error });
+    await expect(talos.machineStatus(c2, c1)).rejects.toMatchObject({ kind });
+  });
+
+  test("a forwarded request's error is about the node that is down", async () => {
+    const dial = `Error while dialing: dial tcp ${c2}:50000: connect: connection refused`;
+    serve({ code: "Unavailable", error: `connection error: desc = "transport: ${dial}"` });
+    await expect(talos.etcdStatus(c2, c1)).rejects.toMatchObject({
+      kind: "unavailable",
+      message: `${c2}: connection refused`,
+    });
+  });
+});
+
+describe("what a version of Talos lacks", () => {
+  test.each([
+    "diagnostics",
+    "controllerFailures",
+    "controlPlaneContainers",
+    "staticPods",
+    "serviceStarts",
+    "discoveredControlPlane",
+    "usesSecureBoot",
+    "disks",
+    "pendingInstallation",
+    "kernelBoot",
+    "sandboxImage",
+    "hasKubeletCertificate",
+    "timeServerError",
+  ] as const)("fails %s on a newer Talos", async (method) => {
+    serve({ code: "Unimplemented" }, { method: "State.List", ...unknownType }, version("v1.99.0"));
+    await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unsupported" });
+  });
+
+  test("is not assumed of an older Talos that fails in another way", async () => {
+    serve({ code: "PermissionDenied", error: "not authorized" }, version("v1.13.9"));
+    await expect(talos.pendingInstallation(c1)).rejects.toThrow("not authorized");
+  });
+
+  test.each(["Unimplemented", "PermissionDenied"] as const)(
+    "is unsupported in maintenance mode, where Talos 1.12 answers %s for its version",
+    async (code) => {
+      serve({ code }, resources("machinestatus", { machine: { stage: "maintenance" } }));
+      await expect(talos.maintenanceStage(c1)).rejects.toMatchObject({ kind: "unsupported" });
+    },
+  );
+});
+
+describe("a directory", () => {
+  const missing = "no such file or directory";
+
+  test.each<[string, Call]>([
+    ["it cannot be read", { code: "Unknown", error: "lstat /var: permission denied" }],
+    [
+      "Talos's own socket is missing",
+      { code: "Unavailable", error: `dial unix machine.sock: connect: ${missing}` },
+    ],
+    [
+      "an entry has vanished",
+      listing({ relativeName: "." }, { error: `lstat /var/a: ${missing}` }),
+    ],
+    ["the listing lacks the directory itself", listing()],
+  ])("is neither empty nor absent if %s", async (_, call) => {
+    serve(call);
+    await expect(talos.listFiles(c1, "/var")).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  test("has entries with whole names, whose special permissions do not change their types", async () => {
+    const setuid = 2 ** 23;
+    serve(
+      listing(
+        { relativeName: "my data", isDir: true },
+        { relativeName: "a:b", mode: setuid + 0o755, size: 70 },
+      ),
+    );
+    expect(await talos.listFiles(c1, "/var")).toEqual([
+      { name: "my data", type: "directory", bytes: 0 },
+      { name: "a:b", type: "file", bytes: 70 },
+    ]);
+  });
+});
+
+describe("etcd", () => {
+  test("a learner that never started has no hostname, and an IPv6 address has no brackets", async () => {
+    serve(
+      unary("EtcdMemberList", {
+        members: [{ id: "255", peerUrls: ["https://[fd00::1]:2380"], isLearner: true }],
+      }),
+    );
+    expect(await talos.etcdMembers(c1)).toEqual([
+      { id: "00000000000000ff", hostname: "", address: "fd00::1", learner: true },
+    ]);
+  });
+
+  test("a member's alarm is read, also from etcd 3.5, which has no storage version", async () => {
+    serve(
+      unary("EtcdStatus", {
+        memberStatus: { memberId: "13018658902273666567", errors: ["alarm:NOSPACE "] },
+      }),
+    );
+    expect(await talos.etcdStatus(c1)).toEqual({
+      memberId: "b4ab914bb9ffae07",
+      errors: "alarm:NOSPACE",
+    });
+  });
+
+  test("an incomplete member or status is refused", async () => {
+    serve(
+      unary("EtcdMemberList", { members: [{ id: "1" }] }),
+      unary("EtcdStatus", { memberStatus: {} }),
+    );
+    await expect(talos.etcdMembers(c1)).rejects.toMatchObject({ kind: "unavailable" });
+    await expect(talos.etcdStatus(c1)).rejects.toMatchObject({ kind: "unavailable" });
+  });
+});
+
+test.each([
+  ["10:00:55", 55],
+  ["09:00:00", undefined],
+])("at %s, a check that began to fail at ten has failed for %s seconds", async (now, seconds) => {
+  vi.setSystemTime(`2026-01-01T${now}Z`);
+  onTestFinished(() => void vi.useRealTimers());
+  const events = [{ ts: "2026-01-01T08:00:00Z" }, { ts: "2026-01-01T10:00:00Z" }];
+  serve(unary("ServiceList", { services: [{ id: "etcd", health: {}, events: { events } }] }));
+  expect((await talos.services(c1))[0]?.failingSeconds).toBe(seconds);
+});
+
+test("a node's state has its staged config, and its image's schematic", async () => {
+  const metadata = { name: "schematic", version: "abc", extraInfo: "a:\n  b: c\n" };
+  serve(
+    machineConfigs({ persistent: "staged", v1alpha1: "a" }),
+    resources("extensions", { 0: { metadata } }),
+    version("v1.14.1"),
+  );
+  expect(await talos.systemState(c1)).toEqual({
+    active: "a",
+    persisted: "staged",
+    schematicId: "abc",
+    reportedSchematic: metadata.extraInfo,
+    talosVersion: "v1.14.1",
+  });
+});
+
+test("a node without extensions or a persisted config has the defaults", async () => {
+  serve(nothing, machineConfigs({ v1alpha1: "a" }), version("v1.14.1"));
+  expect(await talos.systemState(c1)).toMatchObject({
+    persisted: "a",
+    schematicId: plainSchematic,
+  });
+});
+
+test("a node tells its architecture", async () => {
+  serve(version("v1.14.1", "arm64"));
+  expect(await talos.architecture(c1, "configured")).toBe("arm64");
+});
+
+describe("a kubeconfig", () => {
+  function serveArchive(text: string): void {
+    const tar = Buffer.concat([Buffer.alloc(512), Buffer.from(text), Buffer.alloc(1024)]);
+    serve({ responses: [{ bytes: gzipSync(tar).toString("base64") }] });
+  }
+
+  test("is taken out of its archive", async () => {
+    const credentials = { ca: "a", crt: "b", key: "c" };
+    serveArchive(kubeconfigFor("home", "https://home", credentials));
+    expect(await talos.api.kubeconfig(c1)).toMatchObject(credentials);
+  });
+
+  test("is not quoted if it is damaged", async () => {
+    serveArchive("key: [s3cr3t");
+    await expect(talos.api.kubeconfig(c1)).rejects.toMatchObject({
+      message: `${c1}: its kubeconfig cannot be decoded`,
+    });
+  });
+});
+
+describe("disks", () => {
+  test("network volumes and optical drives are not among a node's disks", async () => {
+    serve(
+      nothing,
+      resources("disks", {
+        sda: { wwid: "a" },
+        sdb: { serial: "b", bus_path: "/platform/host2/session1" },
+        sr0: { serial: "c", cdrom: true },
+        loop0: {},
+      }),
+    );
+    expect(Object.keys(await talos.disks(c1))).toEqual(["a"]);
+  });
+
+  test("a failed installation's error is returned", async () => {
+    serve(
+      nothing,
+      resources("unattendedinstallstatuses", {
+        install: { phase: "failed", error: "no disk matched" },
+      }),
+    );
+    expect(await talos.pendingInstallation(c1)).toEqual({ error: "no disk matched" });
+  });
+
+  test.each([
+    ["vfat", true],
+    ["", false],
+  ])("a used disk with the boot filesystem %j is bootable: %s", async (name, bootable) => {
+    serve(
+      nothing,
+      resources("volumestatus", { META: { phase: "ready" } }),
+      resources("version", { version: { version: "v1.13.3" } }),
+      resources("discoveredvolumes", {
+        sda1: { partition_label: "EFI", parent: "sda", name },
+        sda4: { partitionLabel: "EPHEMERAL" },
+      }),
+    );
+    expect(await talos.existingInstallation(c1)).toEqual({
+      talosVersion: "v1.13.3",
+      disk: "sda",
+      dataPartition: "sda4",
+      bootable,
+    });
+  });
+});
+
+test("the kernel's command line comes from its resource, or else from its file", async () => {
+  serve(
+    nothing,
+    resources("cmdline", { cmdline: { cmdline: "quiet" } }),
+    resources("securitystate", { securitystate: { bootedWithUKI: true } }),
+  );
+  expect(await talos.kernelBoot(c1)).toEqual({ commandLine: "quiet", bootedWithUki: true });
+  serve(nothing, file("/proc/cmdline", "pti=on\n"));
+  expect(await talos.kernelBoot(c1)).toEqual({ commandLine: "pti=on", bootedWithUki: false });
+});
+
+test("without metadata, the platform comes from kernel arguments, and has no default", async () => {
+  serve(nothing, file("/proc/cmdline", "quiet talos.platform=nocloud\n"));
+  expect(await talos.platform(c1)).toBe("nocloud");
+  serve(nothing);
+  await expect(talos.platform(c1)).rejects.toThrow("platform");
+});
+
+describe("a machine's identifiers", () => {
+  const link = (hardwareAddr: string, permanentAddr: string, kind = "") => ({
+    type: "ether",
+    kind,
+    hardwareAddr,
+    permanentAddr,
+  });
+  const [first, second, third] = ["02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"];
+
+  test("have each physical interface's own MAC address, even in a bond", async () => {
+    serve(
+      nothing,
+      resources("links", {
+        lo: { ...link("00:00:00:00:00:00", ""), type: "loopback" },
+        bond0: link(first, "", "bond"),
+        eth0: link(first, first),
+        eth1: link(first, second),
+        usb0: link(third, ""),
+        lxc1: link("02:00:00:00:00:09", "", "veth"),
+      }),
+    );
+    expect(await talos.hardwareIds(c1, "configured")).toEqual({ macs: [first, second, third] });
+  });
+
+  test("are read without credentials in maintenance mode", async () => {
+    serve(
+      nothing,
+      resources("links", { eth0: link(first, first) }),
+      resources("systeminformation", { system: { serialnumber: "S1 ", uuid: "u" } }),
+    );
+    expect(await talos.hardwareIds(c1, "maintenance")).toMatchObject({ serial: "S1", uuid: "u" });
+    expect(vi.mocked(openTransport).mock.lastCall?.[1].rejectUnauthorized).toBe(false);
+  });
+});
+
+describe("a node's time servers", () => {
+  const error = 'error querying NTP server "a": i/o timeout';
+  const method = "TimeService.TimeCheck";
+  const silent = (server: string): Call => ({
+    method,
+    request: { server },
+    code: "Unknown",
+    error,
+  });
+  const servers = resources("timeservers", { timeservers: { timeServers: ["a", "b"] } });
+  const othersAnswer = { method, responses: [{ messages: [{}] }] };
+
+  test("answer if any of them does", async () => {
+    serve(servers, othersAnswer, silent("a"));
+    expect(await talos.timeServerError(c1)).toBeUndefined();
+  });
+
+  test("have an error if none does, even if Talos's default server would answer", async () => {
+    serve(servers, othersAnswer, silent("a"), silent("b"));
+    expect(await talos.timeServerError(c1)).toBe(error);
+  });
+
+  test("are not blamed if the node does not answer", async () => {
+    serve(servers, { method, code: "Unavailable", error: "connection refused" });
+    await expect(talos.timeServerError(c1)).rejects.toThrow("connection refused");
+  });
+});
+
+describe("line breaks in a node's answer", () => {
+  const text = "a\nb";
+
+  test("are removed from resources, messages, the boot ID and a controller's name", async () => {
+    serve(
+      resources("unattendedinstallstatuses", { status: { error: text } }),
+      unary("ServiceList", { services: [{ events: { events: [{ msg: text }] } }] }),
+      listing({ relativeName: text }),
+      { method: "MachineService.Read", text },
+      {
+        method: "MachineService.Logs",
+        text: `2026-01-01T00:00:00Z ERROR controller failed {"controller": "${text}"}\n`,
+      },
+    );
+    expect(await talos.pendingInstallation(c1)).toEqual({ error: "a b" });
+    expect(await talos.services(c1)).toMatchObject([{ lastEvent: "a b" }]);
+    expect(await talos.listFiles(c1, "/var")).toMatchObject([{ name: "a b" }]);
+    expect(await talos.bootId(c1)).toBe("a b");
+    expect(await talos.controllerFailures(c1)).toEqual([]);
+  });
+
+  test("are removed from an error", async () => {
+    serve({ code: "Unknown", error: text });
+    await expect(talos.bootId(c1)).rejects.toThrow("a b");
+  });
+
+  test("are kept in the machine config and the schematic", async () => {
+    const config = "a\nb\u2028c";
+    serve(
+      machineConfigs({ v1alpha1: config }),
+      resources("extensions", { 0: { metadata: { version: text, extraInfo: text } } }),
+    );
+    expect((await talos.configs(c1)).active).toBe(config);
+    expect(await talos.api.get(c1, "extensions")).toMatchObject([
+      { spec: { metadata: { version: "a b", extraInfo: text } } },
+    ]);
+  });
+});
