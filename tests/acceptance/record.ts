@@ -6,7 +6,6 @@
  */
 import { readFileSync } from "node:fs";
 import { create, type DescMessage, type Message, toJson } from "@bufbuild/protobuf";
-import { Code } from "@connectrpc/connect";
 import { parse, stringify } from "yaml";
 import { inspectMachine } from "../../cli/init/inspect.ts";
 import { Talos } from "../../lib/clients/talos/client.ts";
@@ -69,7 +68,7 @@ Channel.prototype.call = async function (node, method, input, options) {
     record(describeAnswer(method.output, messages));
     return messages;
   } catch (error) {
-    if (error instanceof StatusError) record({ code: Code[error.code], error: error.reason });
+    if (error instanceof StatusError) record({ code: error.code, error: error.reason });
     else console.error(`${call.method} was not recorded: ${(error as Error).message}`);
     throw error;
   }

@@ -1,7 +1,6 @@
 /** Answers the rollout's questions about a machine, through the Talos API. api.ts describes them. */
 
 import { createSecureContext, type SecureContext } from "node:tls";
-import { Code } from "@connectrpc/connect";
 import { ClientError, failedAs, UserError } from "../../util/errors.ts";
 import { oneLine } from "../../util/lines.ts";
 import { minorOf } from "../../util/versions.ts";
@@ -20,7 +19,7 @@ import {
   readOsSettings,
 } from "./diagnostics.ts";
 import { required } from "./errors.ts";
-import { StatusError, talosApiUrl } from "./grpc.ts";
+import { Code, StatusError, talosApiUrl } from "./grpc.ts";
 import { TalosMethods } from "./methods.ts";
 import type { ResourceType } from "./resources.ts";
 import {
@@ -402,5 +401,5 @@ export class TalosReader {
 }
 
 /** Whether Talos has answered with one of these gRPC status codes. */
-const hasStatus = (error: unknown, ...codes: Code[]): error is StatusError =>
+const hasStatus = (error: unknown, ...codes: number[]): error is StatusError =>
   error instanceof StatusError && codes.includes(error.code);

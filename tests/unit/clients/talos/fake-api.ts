@@ -11,18 +11,21 @@ import { isDeepStrictEqual } from "node:util";
 import {
   create,
   type DescMethod,
+  fromBinary,
   fromJson,
   type JsonValue,
-  type Message,
   toBinary,
   toJson,
 } from "@bufbuild/protobuf";
-import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { expect, onTestFinished, vi } from "vitest";
 import { parse } from "yaml";
-import { openTransport } from "../../../../lib/clients/talos/connection.ts";
+import { openGrpc } from "../../../../lib/clients/talos/connection.ts";
+import { Code } from "../../../../lib/clients/talos/grpc.ts";
 import { type ResourceType, resourceTypes } from "../../../../lib/clients/talos/resources.ts";
+import { MachineService } from "../../../../sdks/talos-api/machine/machine_pb.js";
 import { MachineConfigSpecSchema } from "../../../../sdks/talos-api/resource/config/config_pb.js";
+import { TimeService } from "../../../../sdks/talos-api/time/time_pb.js";
+import { State } from "../../../../sdks/talos-api/v1alpha1/state_pb.js";
 import type { Answer } from "./replay.ts";
 
 /** A call and its answer, in protobuf's JSON format. */
@@ -35,7 +38,7 @@ export interface Call {
   /** The content of a file or a log, instead of `responses`. */
   readonly text?: string;
   /** The status of a failed call. */
-  readonly code?: keyof typeof Code;
+  readonly code?: number;
   readonly error?: string;
 }
 
@@ -86,37 +89,31 @@ export const printedText = (name: string, { stdout }: Answer, request?: object):
   text: stdout.replace(/^[\d.]+: /gm, ""),
 });
 
+const methods = [MachineService, TimeService, State].flatMap((service) => service.methods);
+
 /** Answers each request with the last call that matches. A request without one fails the test. */
 export function serve(...calls: (Call | readonly Call[])[]): void {
   const unexpected: object[] = [];
-  const answer = (method: DescMethod, input: Message) => {
+  vi.mocked(openGrpc).mockResolvedValue(async (path, message) => {
+    const method = methods.find(
+      ({ parent, name }) => path === `/${parent.typeName}/${name}`,
+    ) as DescMethod;
     const name = `${method.parent.name}.${method.name}`;
-    const sent = toJson(method.input, create(method.input, input));
+    const sent = toJson(method.input, fromBinary(method.input, message));
     const call = calls
       .flat()
       .findLast(
         (each) => (each.method ?? name) === name && isDeepStrictEqual(each.request ?? sent, sent),
       );
     if (!call) unexpected.push({ name, sent });
-    return responsesOf(call ?? { code: "Internal" }).map((json) =>
-      fromJson(method.output, json as JsonValue),
-    );
-  };
-  const transport = {
-    async unary(...[method, , , , input]: Parameters<Transport["unary"]>) {
-      return { message: answer(method, input as Message)[0] };
-    },
-    async stream(...[method, , , , inputs]: Parameters<Transport["stream"]>) {
-      const { value } = await inputs[Symbol.asyncIterator]().next();
-      return { message: answer(method, value) };
-    },
-  };
-  vi.mocked(openTransport).mockResolvedValue(transport as unknown as Transport);
+    return encodeAnswer(method, call ?? { code: Code.Unknown });
+  });
   // Checked afterwards, because some readers treat a failed call as an unknown state.
   onTestFinished(() => expect(unexpected).toEqual([]));
 }
 
-function responsesOf({ responses = [], text, code, error = "" }: Call): readonly object[] {
-  if (code) throw new ConnectError(error, Code[code], { "grpc-status": String(Code[code]) });
-  return text === undefined ? responses : [{ bytes: Buffer.from(text).toString("base64") }];
+function encodeAnswer({ output }: DescMethod, { responses = [], text, code, error }: Call) {
+  const all = text === undefined ? responses : [{ bytes: Buffer.from(text).toString("base64") }];
+  const messages = all.map((json) => toBinary(output, fromJson(output, json as JsonValue)));
+  return { code: code ?? Code.Ok, reason: error ?? "", messages };
 }

@@ -4,7 +4,8 @@ import { gzipSync } from "node:zlib";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { kubeconfigFor } from "../../../../lib/clients/credentials.ts";
 import { plainSchematic } from "../../../../lib/clients/talos/api.ts";
-import { openTransport } from "../../../../lib/clients/talos/connection.ts";
+import { openGrpc } from "../../../../lib/clients/talos/connection.ts";
+import { Code } from "../../../../lib/clients/talos/grpc.ts";
 import { type Call, machineConfigs, resources, serve, unary } from "./fake-api.ts";
 import { c1, c2, talos } from "./replay.ts";
 
@@ -20,7 +21,7 @@ const file = (path: string, text: string) => ({
 const version = (tag: string, arch = "amd64") => unary("Version", { version: { tag, arch } });
 const listing = (...responses: object[]) => ({ method: "MachineService.List", responses });
 const unknownType = {
-  code: "PermissionDenied",
+  code: Code.PermissionDenied,
   error: 'resource type "A" is not supported',
 } as const;
 
@@ -44,16 +45,16 @@ describe("errors", () => {
     await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unavailable" });
   });
 
-  test.each<[Call["code"], string, string]>([
-    ["Unimplemented", "unknown method", "unsupported"],
-    ["PermissionDenied", 'resource type "A" is not supported', "unsupported"],
-    ["PermissionDenied", 'namespace "a" is not supported', "unsupported"],
-    ["PermissionDenied", "no request forwarding", "unavailable"],
-    ["PermissionDenied", "not authorized", "unavailable"],
-    ["InvalidArgument", "invalid", "rejected"],
-    ["Unavailable", "x509: certificate signed by unknown authority", "untrusted"],
-    ["Unavailable", "x509: certificate has expired or is not yet valid", "certificate"],
-    ["Unknown", "etcd: x509: certificate signed by unknown authority", "unavailable"],
+  test.each<[number, string, string]>([
+    [Code.Unimplemented, "unknown method", "unsupported"],
+    [Code.PermissionDenied, 'resource type "A" is not supported', "unsupported"],
+    [Code.PermissionDenied, 'namespace "a" is not supported', "unsupported"],
+    [Code.PermissionDenied, "no request forwarding", "unavailable"],
+    [Code.PermissionDenied, "not authorized", "unavailable"],
+    [Code.InvalidArgument, "invalid", "rejected"],
+    [Code.Unavailable, "x509: certificate signed by unknown authority", "untrusted"],
+    [Code.Unavailable, "x509: certificate has expired or is not yet valid", "certificate"],
+    [Code.Unknown, "etcd: x509: certificate signed by unknown authority", "unavailable"],
   ])("the status %s with %j is %s", async (code, error, kind) => {
     serve({ code, error });
     await expect(talos.machineStatus(c2, c1)).rejects.toMatchObject({ kind });
@@ -61,7 +62,7 @@ describe("errors", () => {
 
   test("a forwarded request's error is about the node that is down", async () => {
     const dial = `Error while dialing: dial tcp ${c2}:50000: connect: connection refused`;
-    serve({ code: "Unavailable", error: `connection error: desc = "transport: ${dial}"` });
+    serve({ code: Code.Unavailable, error: `connection error: desc = "transport: ${dial}"` });
     await expect(talos.etcdStatus(c2, c1)).rejects.toMatchObject({
       kind: "unavailable",
       message: `${c2}: connection refused`,
@@ -85,16 +86,20 @@ describe("what a version of Talos lacks", () => {
     "hasKubeletCertificate",
     "timeServerError",
   ] as const)("fails %s on a newer Talos", async (method) => {
-    serve({ code: "Unimplemented" }, { method: "State.List", ...unknownType }, version("v1.99.0"));
+    serve(
+      { code: Code.Unimplemented },
+      { method: "State.List", ...unknownType },
+      version("v1.99.0"),
+    );
     await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unsupported" });
   });
 
   test("is not assumed of an older Talos that fails in another way", async () => {
-    serve({ code: "PermissionDenied", error: "not authorized" }, version("v1.13.9"));
+    serve({ code: Code.PermissionDenied, error: "not authorized" }, version("v1.13.9"));
     await expect(talos.pendingInstallation(c1)).rejects.toThrow("not authorized");
   });
 
-  test.each(["Unimplemented", "PermissionDenied"] as const)(
+  test.each([Code.Unimplemented, Code.PermissionDenied] as const)(
     "is unsupported in maintenance mode, where Talos 1.12 answers %s for its version",
     async (code) => {
       serve({ code }, resources("machinestatus", { machine: { stage: "maintenance" } }));
@@ -107,10 +112,10 @@ describe("a directory", () => {
   const missing = "no such file or directory";
 
   test.each<[string, Call]>([
-    ["it cannot be read", { code: "Unknown", error: "lstat /var: permission denied" }],
+    ["it cannot be read", { code: Code.Unknown, error: "lstat /var: permission denied" }],
     [
       "Talos's own socket is missing",
-      { code: "Unavailable", error: `dial unix machine.sock: connect: ${missing}` },
+      { code: Code.Unavailable, error: `dial unix machine.sock: connect: ${missing}` },
     ],
     [
       "an entry has vanished",
@@ -326,7 +331,7 @@ describe("a machine's identifiers", () => {
       resources("systeminformation", { system: { serialnumber: "S1 ", uuid: "u" } }),
     );
     expect(await talos.hardwareIds(c1, "maintenance")).toMatchObject({ serial: "S1", uuid: "u" });
-    expect(vi.mocked(openTransport).mock.lastCall?.[1].rejectUnauthorized).toBe(false);
+    expect(vi.mocked(openGrpc).mock.lastCall?.[1].rejectUnauthorized).toBe(false);
   });
 });
 
@@ -336,7 +341,7 @@ describe("a node's time servers", () => {
   const silent = (server: string): Call => ({
     method,
     request: { server },
-    code: "Unknown",
+    code: Code.Unknown,
     error,
   });
   const servers = resources("timeservers", { timeservers: { timeServers: ["a", "b"] } });
@@ -353,7 +358,7 @@ describe("a node's time servers", () => {
   });
 
   test("are not blamed if the node does not answer", async () => {
-    serve(servers, { method, code: "Unavailable", error: "connection refused" });
+    serve(servers, { method, code: Code.Unavailable, error: "connection refused" });
     await expect(talos.timeServerError(c1)).rejects.toThrow("connection refused");
   });
 });
@@ -380,7 +385,7 @@ describe("line breaks in a node's answer", () => {
   });
 
   test("are removed from an error", async () => {
-    serve({ code: "Unknown", error: text });
+    serve({ code: Code.Unknown, error: text });
     await expect(talos.bootId(c1)).rejects.toThrow("a b");
   });
 
