@@ -7,7 +7,15 @@ import { fetchChart, resolveChart } from "../../lib/config/apps/charts.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../../lib/config/load.ts";
 import { readStackFile } from "../../lib/config/settings.ts";
 import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
-import { asUser, measureSeconds, median, report, useInstalledProject } from "./measure.ts";
+import {
+  asUser,
+  type Cost,
+  measureCost,
+  measureSeconds,
+  median,
+  report,
+  useInstalledProject,
+} from "./measure.ts";
 
 const project = useInstalledProject();
 
@@ -48,6 +56,13 @@ function keepLog(name: string): void {
 /** Formats the median of some times, followed by all of them in their order. */
 const formatSamples = (seconds: readonly number[]) =>
   `${median(seconds).toFixed(1)} s (${seconds.map((each) => each.toFixed(1)).join(", ")})`;
+
+const secondsOf = (costs: readonly Cost[]) => costs.map(({ seconds }) => seconds);
+
+function reportCosts(label: string, costs: readonly Cost[]): void {
+  report(label, formatSamples(secondsOf(costs)));
+  report("  processor time", formatSamples(costs.map((cost) => cost.processorSeconds)));
+}
 
 /** Wipes the machines and writes their configs to files. This is not timed. */
 async function prepareScript(lab: Lab): Promise<OpenedStack> {
@@ -97,24 +112,28 @@ async function awaitAllApiServers(lab: Lab, stack: OpenedStack): Promise<void> {
 }
 
 test("bring-up from bare machines to Flux", async () => {
-  const phoebe: number[] = [];
-  const script: number[] = [];
+  const phoebe: Cost[] = [];
+  const script: Cost[] = [];
   const scriptWithWait: number[] = [];
   // Helm polls every two seconds, which makes a single sample unreliable.
-  for (let round = 0; round < 3; round++) {
+  const rounds = Number(process.env.BENCH_ROUNDS ?? 3);
+  for (let round = 0; round < rounds; round++) {
     const lab = await startFourMachines();
-    phoebe.push(await measureSeconds(() => lab.upWithoutCheck(asUser)));
+    phoebe.push(await measureCost(() => lab.upWithoutCheck(asUser)));
     keepLog(`bring-up-${round + 1}`);
     const stack = await prepareScript(lab);
-    const seconds = await measureSeconds(() => runScript(lab, stack));
-    script.push(seconds);
-    scriptWithWait.push(seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))));
+    const cost = await measureCost(() => runScript(lab, stack));
+    script.push(cost);
+    scriptWithWait.push(
+      cost.seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))),
+    );
   }
-  report("4 bare machines to Flux, pulumi up", formatSamples(phoebe));
-  report("4 bare machines to Flux, talosctl and Helm", formatSamples(script));
-  report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
+  const ratioTo = (seconds: number[]) => (median(secondsOf(phoebe)) / median(seconds)).toFixed(2);
+  reportCosts("4 bare machines to Flux, pulumi up", phoebe);
+  reportCosts("4 bare machines to Flux, talosctl and Helm", script);
+  report("  ratio (target: 1.50)", ratioTo(secondsOf(script)));
   report("the same script, until all API servers are ready", formatSamples(scriptWithWait));
-  report("  ratio", (median(phoebe) / median(scriptWithWait)).toFixed(2));
+  report("  ratio", ratioTo(scriptWithWait));
 });
 
 /**
@@ -133,21 +152,29 @@ async function upgradeWithTalosctl(lab: Lab, stack: Stack): Promise<void> {
   }
 }
 
-test("a Talos upgrade", async () => {
+test.each([
+  ["fast", "2.00"],
+  ["realistic", "1.15"],
+])("a Talos upgrade of %s machines", async (speed, target) => {
   const lab = await startFourMachines();
   await lab.upWithoutCheck(asUser);
   await lab.writeCredentials();
+  if (speed === "realistic") {
+    for (const { name } of await lab.machines()) await lab.fault(name, "realistic-times");
+    // This is phoebe's default, which a lab lowers.
+    await lab.configure({ minReadySeconds: 30 });
+  }
   await lab.configure({ talosVersion: "v1.14.2" });
-  const phoebe = await measureSeconds(() => lab.upWithoutCheck(asUser));
-  keepLog("upgrade");
+  const phoebe = await measureCost(() => lab.upWithoutCheck(asUser));
+  keepLog(`upgrade-${speed}`);
+  reportCosts(`4 ${speed} machines upgraded, pulumi up`, [phoebe]);
 
   await lab.configure({ talosVersion: "v1.14.3" });
   const stack = await stackOf(lab);
-  const script = await measureSeconds(() => upgradeWithTalosctl(lab, stack));
+  const script = await measureCost(() => upgradeWithTalosctl(lab, stack));
   for (const machine of await lab.machines()) expect(machine.talosVersion).toBe("v1.14.3");
-  report("4 nodes upgraded, pulumi up", `${phoebe.toFixed(1)} s`);
-  report("4 nodes upgraded, talosctl and waits", `${script.toFixed(1)} s`);
-  report("  ratio (target: 1.20)", (phoebe / script).toFixed(2));
+  reportCosts(`4 ${speed} machines upgraded, talosctl and waits`, [script]);
+  report(`  ratio (target: ${target})`, (phoebe.seconds / script.seconds).toFixed(2));
 });
 
 test("a rollout with a slow registry", async () => {

@@ -113,7 +113,7 @@ func (t *runningTalos) upgrade(ctx context.Context, image string, report func(st
 		)
 	}
 
-	if !controlplane.Sleep(ctx, installerDuration) {
+	if !controlplane.Sleep(ctx, t.duration(installerDuration, realisticInstallerDuration)) {
 		return ctx.Err()
 	}
 

@@ -32,6 +32,7 @@ const (
 	faultWipeOnBoot       Fault = "wipe-on-boot"
 	faultRefusePull       Fault = "refuse-pull"
 	faultSlowPull         Fault = "slow-pull"
+	faultRealisticTimes   Fault = "realistic-times"
 	faultNoKubeletImage   Fault = "no-kubelet-image"
 	faultInstallerFails   Fault = "installer-fails"
 	faultBusyVolume       Fault = "busy-volume"
@@ -69,6 +70,7 @@ var Faults = []FaultInfo{
 	{faultWipeOnBoot, "the disk is empty at the next boot (once)"},
 	{faultRefusePull, "image pulls fail, so Talos cannot be installed or upgraded"},
 	{faultSlowPull, "pulling an image that the node does not have takes 20 seconds"},
+	{faultRealisticTimes, "a pull takes 30 seconds, an upgrade's installer 25, and the firmware 60"},
 	{faultNoKubeletImage, "the registry has no kubelet image, so another version cannot start"},
 	{faultInstallerFails, "the next upgrade's installer fails (once)"},
 	{faultBusyVolume, "the shutdown after an upgrade fails, so Talos reverts the upgrade (once)"},
@@ -135,6 +137,22 @@ func (m *Machine) hasFault(fault Fault) bool {
 	defer m.mutex.Unlock()
 
 	return m.faults[fault]
+}
+
+// The durations with faultRealisticTimes.
+const (
+	realisticPullDuration      = 30 * time.Second
+	realisticInstallerDuration = 25 * time.Second
+	realisticFirmwareDuration  = 60 * time.Second
+)
+
+// duration returns how long an operation takes: realistic with faultRealisticTimes, or else usual.
+func (m *Machine) duration(usual, realistic time.Duration) time.Duration {
+	if m.hasFault(faultRealisticTimes) {
+		return realistic
+	}
+
+	return usual
 }
 
 // consumeFault clears a one-time fault, and reports whether it was active.

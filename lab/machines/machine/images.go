@@ -48,7 +48,12 @@ func (t *runningTalos) pull(
 
 // download returns a NotFound error if the registry does not serve an image to the node.
 func (t *runningTalos) download(ctx context.Context, image string) error {
-	if t.hasFault(faultSlowPull) && !controlplane.Sleep(ctx, slowPullDuration) {
+	delay := t.duration(0, realisticPullDuration)
+	if t.hasFault(faultSlowPull) {
+		delay += slowPullDuration
+	}
+
+	if delay > 0 && !controlplane.Sleep(ctx, delay) {
 		return ctx.Err()
 	}
 

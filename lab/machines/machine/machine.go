@@ -158,7 +158,7 @@ func (m *Machine) run(ctx context.Context) error {
 func (m *Machine) waitForBoot(ctx context.Context, kexec bool) bool {
 	m.setStage("booting")
 
-	delay := firmwareDuration
+	delay := m.duration(firmwareDuration, realisticFirmwareDuration)
 	if kexec {
 		delay = kexecDuration
 	}
