@@ -3,7 +3,7 @@ import { runCommand } from "../../../cli/run-command.ts";
 import { readReferences } from "../../../lib/config/secrets/onepassword.ts";
 import { useOnePassword } from "../../fake-secret-stores.ts";
 
-// This gives the file its own process, in which a request may hang for good.
+// This gives the file its own process, in which a request may hang forever.
 vi.resetModules();
 afterEach(() => void vi.useRealTimers().restoreAllMocks());
 
