@@ -110,6 +110,14 @@ describe("minReadySeconds", () => {
     expect(log.filter((line) => line.includes("checking again in 30 s"))).toHaveLength(1);
   });
 
+  test("passes only once for all new nodes", async () => {
+    const minReadySeconds = 300;
+    const sim = new Simulation({ controlPlane: 1, workers: 9, stack: { minReadySeconds } });
+    const { seconds } = await converge(sim);
+    expect(seconds).toBeGreaterThan(minReadySeconds);
+    expect(seconds).toBeLessThan(2 * minReadySeconds);
+  });
+
   test("does not delay an edit that restarts nothing", async () => {
     const sim = await smallCluster();
     sim.stack.patch("sysctl");
