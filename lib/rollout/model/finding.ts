@@ -88,6 +88,10 @@ export const prevents = ({ severity }: Finding) => severity !== "warning";
 export const withSeverity = (severity: Severity, findings: readonly Finding[]) =>
   findings.filter((finding) => finding.severity === severity);
 
+/** Returns the blockers among these findings as refusals, if a run needs the blocked changes. */
+export const blockersAsRefusals = (findings: readonly Finding[]): Finding[] =>
+  withSeverity("blocker", findings).map((finding) => ({ ...finding, severity: "refusal" }));
+
 /** The overrides that apply to a run (config/overrides.ts). */
 export interface Allowed {
   /** The entries of `phoebe:allow` and `PHOEBE_ALLOW`. */

@@ -513,6 +513,16 @@ test("a run that was killed before its last comparison leaves work for the next"
   expect(await previewText(sim)).toBe("");
 });
 
+test("a halt is not also called unfinished while its fix awaits verification", async () => {
+  const { sim } = await haltedAtW1();
+  sim.stack.patch("kubelet", "w1");
+  sim.after("applyConfig w1", () => sim.kill());
+  await sim.up();
+  const text = await previewText(sim);
+  expect(text).toContain("halted");
+  expect(text).not.toContain("is unfinished");
+});
+
 test("the baseline outlasts a run that ends while another operator changes a node", async () => {
   const sim = await smallCluster();
   sim.stack.patch("label", "c1");
