@@ -128,10 +128,12 @@ export const networkRows = {
   nameservers: {
     legacy: "machine.network.nameservers",
     document: "ResolverConfig.nameservers",
+    public: true,
     renamed: true,
   },
   searchDomains: {
     legacy: "machine.network.searchDomains",
+    public: true,
     document: "ResolverConfig.searchDomains.domains",
     renamed: true,
   },

@@ -156,6 +156,10 @@ describe("a change", () => {
   test.each([
     ["machine.nodeLabels.rack", "a", "", '"a" → ""'],
     ["machine.time.servers", ["10.0.0.1", "a"], ["a"], "servers:\n- - 10.0.0.1\n  - a"],
+    ["machine.time.servers", ["old.example"], ["new.example"], "old.example"],
+    ["TimeSyncConfig.ntp.servers", ["old.example"], ["new.example"], "old.example"],
+    ["machine.network.nameservers", ["1.1.1.1"], ["9.9.9.9"], "1.1.1.1"],
+    ["machine.network.searchDomains", ["old.example"], ["new.example"], "old.example"],
     ["LinkConfig.mtu", 1500, 9000, "1500 → 9000"],
     ["machine.install.disk", "/dev/sda", "/dev/sdb", "no effect until Talos is reinstalled"],
     ["cluster.inlineManifests", undefined, [{ name: "a" }], "at the next Kubernetes upgrade"],
