@@ -13,7 +13,7 @@ import { explainFailure } from "../../util/files.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
 import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { generatedTag } from "./patch-files.ts";
+import { generatedTag } from "./patch-yaml.ts";
 import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */

@@ -1,10 +1,18 @@
-/** Splits the documents of each layer into files, one for each topic. */
+/**
+ * Turns the patches that an import has worked out into files.
+ *
+ * The input has one `Layer` for each patch folder, such as `global` or `nodes/w1`: the folder's
+ * nodes, and the config documents that they need. A folder gets these files:
+ *
+ * - `clear.yaml` deletes the values that a later file has to replace, because Talos would merge them.
+ * - `forms.yaml` is for settings that Talos accepts in two forms: as a key of the legacy `v1alpha1`
+ *   document, or as a document of their own. It keeps each in the form that the nodes have now.
+ * - The other files have the settings, by topic, such as `kubelet.yaml`.
+ */
 import { dirname } from "node:path";
-import { Document, isPair, isScalar, visit } from "yaml";
 import { type ParsedPatch, type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { kubernetesVersionPlaceholder } from "../../config/secrets/placeholders.ts";
-import { deploysCni } from "../../machine-config/addons.ts";
 import {
   defaultForm,
   documentWith,
@@ -17,15 +25,10 @@ import {
 import { isCustomInstaller } from "../../machine-config/installer.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
-import { documentId } from "../../machine-config/parse.ts";
-import { readSetting } from "../../machine-config/read.ts";
-import { type SettingName, settings } from "../../machine-config/settings.ts";
+import { settings } from "../../machine-config/settings.ts";
 import { valueAt } from "../../util/values.ts";
-import { withoutAnchors } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
-
-/** Starts each comment that the import writes, to tell it from the user's. */
-export const generatedTag = "[import]";
+import { encodePatch, generatedTag } from "./patch-yaml.ts";
 
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
 const headers: Readonly<Record<string, string>> = {
@@ -36,43 +39,57 @@ const headers: Readonly<Record<string, string>> = {
 /**
  * Returns the generated patch files, with paths relative to the patches folder.
  *
- * @param reused - The stack's other patches.
+ * @param layers - In the order in which their folders are applied.
+ * @param reused - The user's own patches that the stack keeps.
  */
 export function patchFiles(
   layers: readonly Layer[],
   cluster: Cluster,
   reused: readonly ParsedPatch[],
 ): Patch[] {
-  const written = new Map<string, readonly unknown[]>();
-  return layers.flatMap((layer) => {
-    const documents = layer.documents.map((document) =>
+  const files: Patch[] = [];
+  const documentsByFolder = new Map<string, readonly unknown[]>();
+  for (const layer of layers) {
+    const { folder } = layer;
+    const generated = layer.documents.map((document) =>
       withoutInstaller(unpinImages(document, cluster.kubernetesVersion)),
     );
-    const neighbors = reused.filter(({ file }) => dirname(file) === layer.folder);
-    const all = [...neighbors.flatMap((patch) => patch.documents), ...documents];
-    written.set(layer.folder, all);
-    const selectors = formSelectors(layer, written, cluster.talosContract);
-    written.set(layer.folder, [...selectors, ...all]);
-    const fileOf = (name: string): string => {
-      const file = `${layer.folder}/${name}.yaml`;
-      return neighbors.some((patch) => patch.file === file) ? fileOf(`${name}_imported`) : file;
-    };
+    const kept = reused.filter(({ file }) => dirname(file) === folder);
+    const inFolder = [...kept.flatMap((patch) => patch.documents), ...generated];
+    const documentsIn = (each: string) =>
+      each === folder ? inFolder : (documentsByFolder.get(each) ?? []);
+    const forms = documentsToKeepForms(layer, documentsIn, cluster.talosContract);
+    documentsByFolder.set(folder, [...forms, ...inFolder]);
 
-    const byName: Record<string, readonly object[] | undefined> = {
-      clear: layer.resets,
-      forms: selectors,
-      ...byFile(layer.folder, documents),
-    };
-    return Object.keys(byName)
-      .filter((name) => byName[name]?.length)
-      .sort()
-      .map((name) => ({
-        file: fileOf(name),
-        text:
-          (headers[name] ? `# ${generatedTag} ${headers[name]}\n` : "") +
-          encode(byName[name] ?? [], headers[name] ? undefined : layer.members),
-      }));
-  });
+    const contents = { clear: layer.resets, forms, ...byFile(folder, generated) };
+    files.push(...encodeFolder(layer, contents, kept));
+  }
+  return files;
+}
+
+/** A folder's documents, by the name of their file without `.yaml`. */
+type FolderContents = Readonly<Record<string, readonly object[] | undefined>>;
+
+/** Returns a folder's files that are not empty, under names that the `kept` patches do not have. */
+function encodeFolder(
+  { folder, members }: Layer,
+  contents: FolderContents,
+  kept: readonly ParsedPatch[],
+): Patch[] {
+  const freePathFor = (name: string): string => {
+    const file = `${folder}/${name}.yaml`;
+    return kept.some((patch) => patch.file === file) ? freePathFor(`${name}_imported`) : file;
+  };
+  return Object.keys(contents)
+    .sort()
+    .flatMap((name) => {
+      const documents = contents[name];
+      if (!documents?.length) return [];
+      const text = headers[name]
+        ? `# ${generatedTag} ${headers[name]}\n${encodePatch(documents)}`
+        : encodePatch(documents, members);
+      return { file: freePathFor(name), text };
+    });
 }
 
 /** Below this many lines, a node's or group's layer is easier to read as one file. */
@@ -81,11 +98,11 @@ const linesWorthSplitting = 30;
 /** An inline manifest with more lines than this would bury the other settings of its file. */
 const linesWorthOwnFile = 100;
 
-/** Returns a layer's documents by the name of their file. */
-function byFile(folder: string, documents: readonly object[]) {
+/** Divides documents by topic. If an inline manifest is large, each manifest gets its own file. */
+function byFile(folder: string, documents: readonly object[]): FolderContents {
   const parts = documents.flatMap(splitManifests);
   const manifests = parts.filter((part) => manifestNameIn(part) !== undefined);
-  const isLarge = (part: object) => encode([part]).split("\n").length > linesWorthOwnFile;
+  const isLarge = (part: object) => encodePatch([part]).split("\n").length > linesWorthOwnFile;
   if (!manifests.some(isLarge)) return byTopic(folder, documents);
 
   // The small ones move too, because the files' numbers keep the manifests in order.
@@ -121,14 +138,15 @@ function manifestNameIn(part: object): unknown {
   return Array.isArray(list) ? valueAt(list[0], "name") : undefined;
 }
 
-function byTopic(folder: string, documents: readonly object[]) {
+/** Divides documents by topic, unless they are a node's or group's few lines. */
+function byTopic(folder: string, documents: readonly object[]): FolderContents {
   const topics = Object.groupBy(documents.flatMap(splitSections), topicOf);
-  const isShort = encode(documents).split("\n").length < linesWorthSplitting;
+  const isShort = encodePatch(documents).split("\n").length < linesWorthSplitting;
   const isCombined = folder.includes("/") && isShort && Object.keys(topics).length > 1;
   return isCombined ? { settings: documents } : topics;
 }
 
-/** Removes the installer image that the stack file sets from a section that is written whole. */
+/** Removes the installer image unless it is a custom one, because the stack file determines it. */
 function withoutInstaller(document: object): object {
   const copy = structuredClone(document);
   for (const path of pathsOf("installerImage")) {
@@ -143,18 +161,20 @@ function withoutInstaller(document: object): object {
 /**
  * Returns the content of a layer's forms.yaml. An empty legacy key or document makes phoebe render
  * a setting in that form. One is needed where the other patches would leave the wrong form.
+ *
+ * @param documentsIn - Returns the patch documents of this folder, or of one that is applied earlier.
+ * @param contract - The stack's `talosContract`, which decides the form if no patch does.
  */
-function formSelectors(
+function documentsToKeepForms(
   { folder, members }: Layer,
-  written: ReadonlyMap<string, readonly unknown[]>,
+  documentsIn: (folder: string) => readonly unknown[],
   contract: string,
 ): object[] {
   const [first] = members;
-  // A group's members may have different roles and other groups, so their own layers select.
+  // A group's members may have different roles and other groups, so their forms are left to
+  // the folders of the single nodes.
   if (!first || folder.startsWith("groups/")) return [];
-  const selected = formsOf(
-    settingUsagesIn(patchFoldersOf(first).flatMap((layer) => written.get(layer) ?? [])),
-  );
+  const selected = formsOf(settingUsagesIn(patchFoldersOf(first).flatMap(documentsIn)));
   const isControlPlaneLayer = folder !== "global" && first.role === "controlplane";
 
   return twoFormSettings.flatMap((name) => {
@@ -195,81 +215,11 @@ function splitSections(document: object): object[] {
   );
 }
 
+/** Returns the topic that the table of settings has for a result of {@link splitSections}. */
 function topicOf(document: object): string {
   const section = [
     ...Object.keys(document),
     ...Object.keys(valueAt(document, machineSection) ?? {}),
   ];
   return factAbout("kind" in document ? [String(document.kind)] : section, "topic") ?? "machine";
-}
-
-/**
- * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
- * of the same kind keep their order, which can matter to Talos.
- *
- * @param members - The nodes that get the documents. If given, what may surprise gets a comment.
- */
-function encode(documents: readonly object[], members?: Layer["members"]): string {
-  const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
-  return mergeDocuments(documents)
-    .sort((a, b) => kindOf(a).localeCompare(kindOf(b), "en"))
-    .map((document) => encodeDocument(document, members))
-    .join("---\n");
-}
-
-/** What it means to delete a value that phoebe's base patch sets, by the settings that hold it. */
-const deletionEffects: readonly [readonly SettingName[], string][] = [
-  [["coreDns", "coreDnsSwitch"], "Keeps Talos's CoreDNS on, which phoebe turns off by default."],
-  [["proxy", "proxySwitch"], "Keeps Talos's kube-proxy on, which phoebe turns off by default."],
-  [["hostname"], "The imported config sets no hostname, so the stack file's is not applied."],
-  [["install"], "The imported config has no install section, so installDisk has no effect."],
-];
-
-const explanations = {
-  flannel: "Keeps Talos's Flannel on, which phoebe turns off by default.",
-  deletion: "Talos's defaults or an earlier patch set this, and the imported config does not.",
-  device: "Unused while installDisk is a selector. It would override a device there.",
-};
-
-function explainDeletion(path: string, members: Layer["members"]): string {
-  const isPath = (name: SettingName) => pathsOf(name).includes(path);
-  // Only the control plane's configs decide on the CNI.
-  const hasFlannel = members.some(
-    ({ role, wanted }) =>
-      role === "controlplane" && deploysCni(wanted) && readSetting(wanted, "cniName") !== "custom",
-  );
-  // Deleting Flannel's document turns Flannel off, unlike deleting its legacy key.
-  if (hasFlannel && [pathOf("cni", "legacy"), pathOf("cniName", "legacy")].includes(path))
-    return explanations.flannel;
-  const [, effect] = deletionEffects.find(([names]) => names.some(isPath)) ?? [];
-  return effect ?? explanations.deletion;
-}
-
-/** Adds a comment to the device that talosctl generates, and that stays beside a disk selector. */
-function explainUnusedDevice(document: Document, members: Layer["members"]): void {
-  const device = document.getIn(pathOf("installDevice", "legacy").split("."), true);
-  if (isScalar(device) && members.every(({ wanted }) => readSetting(wanted, "installDiskSelector")))
-    device.comment = ` ${generatedTag} ${explanations.device}`;
-}
-
-function encodeDocument(content: object, members?: Layer["members"]): string {
-  // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
-  const document = new Document(content, { ...withoutAnchors, compat: "yaml-1.1" });
-  if (members) explainUnusedDevice(document, members);
-  visit(document, {
-    Map(_, map, ancestors) {
-      if (!members || map.get("$patch") !== "delete") return;
-      const keys = ancestors.filter(isPair).map(({ key }) => String(key));
-      const path = [...("kind" in content ? [String(content.kind)] : []), ...keys].join(".");
-      const parent = ancestors.at(-1);
-      const comment = `${generatedTag} ${explainDeletion(path, members)}`;
-      if (isPair(parent) && isScalar(parent.key)) parent.key.commentBefore = ` ${comment}`;
-      else map.commentBefore = ` ${comment}`;
-    },
-    Pair(_, { key, value }) {
-      const isFileMode = isScalar(key) && (key.value === "permissions" || key.value === "mode");
-      if (isFileMode && isScalar(value) && typeof value.value === "number") value.format = "OCT";
-    },
-  });
-  return document.toString({ lineWidth: 0 });
 }
