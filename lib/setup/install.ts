@@ -12,6 +12,7 @@ import { addIgnorePatterns, makeFolder, writeAtomically } from "../util/files.ts
 import { isIgnored } from "../util/git.ts";
 import { isSourceCheckout, packageRoot } from "../util/paths.ts";
 import { readExternalFile } from "../util/reader.ts";
+import { awaitAnswer } from "../util/slow-request.ts";
 import { sha256 } from "../util/strings.ts";
 import { assertProjectFits, type Manifest, readManifest, writeManifest } from "./project.ts";
 
@@ -35,7 +36,7 @@ export function hasPhoebe(root: string): boolean {
  * kept in the project as a tarball, so that `npm ci` works in every clone of the project.
  *
  * @returns The name of the tarball, if there is one.
- * @throws {UserError} If the folder cannot become a project, or npm fails.
+ * @throws {UserError} If the folder cannot become a project, or npm fails or takes too long.
  */
 export async function installPhoebe(root: string): Promise<string | undefined> {
   assertProjectFits(root);
@@ -53,7 +54,11 @@ export async function installPhoebe(root: string): Promise<string | undefined> {
   const tarball = own.private ? await writeTarball(root, own) : undefined;
   const source = tarball ? `file:${tarball}` : `npm:${own.name}@${own.version}`;
   const flags = ["--save", "--save-exact", "--ignore-scripts", "--no-audit", "--no-fund"];
-  await npm(root, "install", ...flags, `phoebe@${source}`);
+  // Without a network, npm silently tries each dependency for more than a minute.
+  const advice = "It needs to reach its registry, which you can check with npm ping.";
+  await awaitAnswer("npm", advice, (signal) =>
+    npm(root, ["install", ...flags, `phoebe@${source}`], signal),
+  );
   for (const name of earlier) if (name !== tarball) rmSync(join(root, name));
   return tarball;
 }
@@ -89,7 +94,7 @@ async function writeTarball(root: string, own: Manifest): Promise<string> {
 async function packClone(destination: string): Promise<void> {
   try {
     // The build is a script, which the user's own npm settings may turn off.
-    await npm(ownFolder, "pack", "--ignore-scripts=false", "--pack-destination", destination);
+    await npm(ownFolder, ["pack", "--ignore-scripts=false", "--pack-destination", destination]);
   } finally {
     rmSync(join(ownFolder, "dist"), { recursive: true, force: true });
   }
@@ -100,15 +105,22 @@ async function packInstalled(destination: string, own: Manifest): Promise<void> 
   const filter = (path: string) => path !== join(ownFolder, "node_modules");
   cpSync(ownFolder, destination, { recursive: true, filter });
   writeManifest(destination, { ...own, scripts: undefined });
-  await npm(destination, "pack", "--pack-destination", destination);
+  await npm(destination, ["pack", "--pack-destination", destination]);
 }
 
 /** Runs npm as if the user had typed the command in a folder. */
-async function npm(cwd: string, ...args: string[]): Promise<void> {
+async function npm(cwd: string, args: string[], cancelSignal?: AbortSignal): Promise<void> {
   // `npm run` exports the clone's own npm settings, which do not belong in the user's project.
   const ofClone = /^npm_config_(local_prefix|omit_lockfile_registry_resolved)$/;
   const env = Object.fromEntries(Object.entries(process.env).filter(([key]) => !ofClone.test(key)));
-  const result = await execa("npm", args, { cwd, env, extendEnv: false, reject: false, all: true });
+  const result = await execa("npm", args, {
+    cwd,
+    env,
+    extendEnv: false,
+    reject: false,
+    all: true,
+    cancelSignal,
+  });
   if (result.failed)
     throw new UserError(
       `${result.all || result.shortMessage}\n\nphoebe was not installed, because npm ${args[0]} ` +

@@ -16,6 +16,7 @@ vi.mock("../../../lib/util/paths.ts", async (importOriginal) => ({
   },
 }));
 afterEach(() => {
+  vi.useRealTimers();
   vi.unstubAllEnvs();
   vi.restoreAllMocks();
 });
@@ -70,6 +71,16 @@ test("if npm fails, its reason is shown, and the earlier tarball stays", async (
   const { install } = await installerOf(published, "echo no network; exit 1");
   await expect(install(root)).rejects.toThrow(/no network.*run the command again/s);
   expect(globSync("*.tgz", { cwd: root })).toEqual([oldTarball]);
+});
+
+test("an npm that hangs gets a waiting line, and then an error", async () => {
+  const { install } = await installerOf(published, "read never");
+  vi.useFakeTimers();
+  const failure = install(project()).catch(String);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(console.error).toHaveBeenLastCalledWith(expect.stringMatching(/^Waiting .* npm ping/));
+  await vi.advanceTimersByTimeAsync(300_000);
+  expect(await failure).toContain("npm did not answer");
 });
 
 test("npm is not run on the packages that pnpm has installed", async () => {
