@@ -2,7 +2,7 @@
 
 import { execa } from "execa";
 import { type Arguments, argv } from "../lib/clients/arguments.ts";
-import { withPassphraseAdvice } from "../lib/config/resolve-settings.ts";
+import { withPulumiAdvice } from "../lib/config/resolve-settings.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 
@@ -66,6 +66,6 @@ async function runStateCommand(stack: string, args: Arguments): Promise<string> 
   const all = argv`${args} --non-interactive --stack ${stack}`;
   const result = await execa("pulumi", all, { cwd: projectRoot, reject: false });
   if (!result.failed) return result.stdout;
-  const reason = withPassphraseAdvice(result.stderr) || result.code;
+  const reason = withPulumiAdvice(result.stderr) || result.code;
   throw new UserError(`pulumi ${args[0]} ${args[1]} failed: ${reason}`);
 }

@@ -12,6 +12,9 @@ interface Message {
 
 /** What Pulumi adds to the errors of any run that does not succeed. */
 const closingError = /^error: (update|preview) (failed|cancell?ed)$/;
+/** The plan has already said this, in `describePendingOperations`. */
+const pendingOperations =
+  /^(warning: )?Attempting to deploy or update resources with \d+ pending op/;
 /** What a cancellation makes of a running step, and of the program. */
 const killedStep = /^error: (signal: \w+|context canceled): running "/;
 const killedProgram = /^error: .*Program exited with non-zero exit code: (SIGINT|-1)$/;
@@ -65,7 +68,7 @@ export class EngineReport {
 
   #recordDiagnostic({ urn, prefix = "", message, severity, ephemeral }: DiagnosticEvent) {
     const text = `${prefix}${message}`.trimEnd();
-    if (!text || (severity as string) === "debug") return undefined;
+    if (!text || (severity as string) === "debug" || pendingOperations.test(text)) return undefined;
     const entry = { text, urn: urn?.includes(`::${stackType}::`) ? undefined : urn };
     if (!ephemeral) return void this.#messages.push(entry);
     if (!entry.urn) this.status = text;

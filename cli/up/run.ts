@@ -16,7 +16,13 @@ export interface RunResult {
   readonly report: EngineReport;
 }
 
-const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+/**
+ * Whether the command writes to no terminal, as under `nohup`, and so should outlast its terminal.
+ * Node.js resets ignored signals at its start, which undoes what `nohup` has done about SIGHUP.
+ */
+export const ignoresHangup = !process.stdout.isTTY && !process.stderr.isTTY;
+
+const signals = ["SIGINT", "SIGTERM", ...(ignoresHangup ? [] : (["SIGHUP"] as const))] as const;
 
 /** npx forwards a Ctrl-C that the terminal has already delivered, so a quick repeat is ignored. */
 const repeatMs = 1000;

@@ -3,7 +3,7 @@
  * others are read from the files, so that validation needs no backend.
  */
 
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { type Arguments, argv } from "../clients/arguments.ts";
 import { runProgram } from "../clients/process.ts";
 import { formatKeyPath } from "../util/config-error.ts";
@@ -17,6 +17,7 @@ import {
   type StackConfig,
   secureValuesIn,
   settingsFrom,
+  stackFiles,
 } from "./settings.ts";
 
 /** A stack's name and file. */
@@ -39,13 +40,22 @@ export async function runPulumi(root: string, args: Arguments): Promise<string> 
   try {
     return await runProgram("pulumi", argv`${args} --non-interactive --cwd ${root}`);
   } catch (error) {
-    if (error instanceof UserError) error.message = withPassphraseAdvice(error.message);
+    if (error instanceof UserError) error.message = withPulumiAdvice(error.message);
     throw error;
   }
 }
 
-/** Adds what to do to Pulumi's "incorrect passphrase". */
-export function withPassphraseAdvice(message: string): string {
+/** Adds what to do to Pulumi's errors about a missing stack and an incorrect passphrase. */
+export function withPulumiAdvice(message: string): string {
+  const [, stack] = /no stack named '([\w./-]+)' found/.exec(message) ?? [];
+  // Without a stack file, the name is more likely a typo.
+  if (stack && stackFiles(projectRoot).has(basename(stack))) {
+    return (
+      `Pulumi's backend has no state for the stack ${stack}. If you keep that state elsewhere, ` +
+      "log in there.\nTo start a new state, into which the next run adopts a running cluster, " +
+      `run: pulumi stack select --create ${stack}`
+    );
+  }
   if (!message.includes("incorrect passphrase")) return message;
   return (
     `${message}\nSet PULUMI_CONFIG_PASSPHRASE to the passphrase that was chosen at pulumi stack ` +

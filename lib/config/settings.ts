@@ -116,6 +116,9 @@ export function readStackConfig(root: string, file: string): StackConfig {
 export const readStackFile = (root: string, file: string): Settings =>
   readStackConfig(root, file).settings;
 
+/** Returns the `name` in `Pulumi.yaml`. */
+export const readProjectName = (root: string) => String(readProject(root).name);
+
 function readProject(root: string): Record<string, unknown> {
   const project = readMapping(root, "Pulumi.yaml");
   // Older Pulumi projects name the stack files' folder in `config` instead of `stackConfigDir`.

@@ -1,5 +1,5 @@
 /** `phoebe up` and `phoebe preview`, with the real Pulumi whose events and errors they read. */
-import { existsSync, globSync, rmSync } from "node:fs";
+import { existsSync, globSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Lab, nodes, root, step } from "./lab.ts";
@@ -130,9 +130,37 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
   await step("a second run reports the lock, and SIGKILL releases it", async () => {
     const run = lab.spawn("phoebe", ["up", "--yes"]);
     await untilStarted();
-    expect((await lab.spawn("phoebe", ["up", "--yes"])).all).toContain("is currently locked");
+    expect((await lab.spawn("phoebe", ["up"])).all).toMatch(/is locked by .*pulumi cancel/s);
     run.kill("SIGKILL");
     await expectNoLockAndNoProcess(lab);
+  });
+
+  const waiting = { create: `touch ${marker}; until rm ${marker}.end; do sleep 1; done` };
+  const endWait = () => writeFileSync(`${marker}.end`, "");
+
+  await step("a run under nohup survives the end of its terminal", async () => {
+    declare({ waiting });
+    const run = lab.spawn("nohup", ["phoebe", "up", "--yes"], { detached: true });
+    await untilStarted();
+    process.kill(-Number(run.pid), "SIGHUP");
+    endWait();
+    const { exitCode, all } = await run;
+    expect(exitCode, all).toBe(0);
+  });
+
+  await step("after Pulumi was killed, one warning mentions its unfinished work", async () => {
+    declare({ waiting: { ...waiting, update: waiting.create } });
+    const run = lab.spawn("phoebe", ["up", "--yes"]);
+    await untilStarted();
+    const refusal = await lab.spawn("phoebe", ["up"]);
+    process.kill(Number(/process (\d+)/.exec(refusal.all)?.[1]), "SIGKILL");
+    endWait();
+    await run;
+    await lab.run("pulumi", "cancel", "--yes");
+    declare({});
+    const text = await lab.run("phoebe", "up", "--yes");
+    expect(text).toMatch(/has not finished its work on .*waiting/);
+    expect(text).not.toContain("AWS");
   });
 });
 

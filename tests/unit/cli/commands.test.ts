@@ -110,3 +110,28 @@ test("init wraps hardware descriptions at 100 columns, without losing a word", (
   expect(text).not.toMatch(/.{101}/);
   expect(text.replace(/\s+/g, " ")).toContain(why);
 });
+
+test.each([
+  ["up", "home", "pulumi stack select --create home"],
+  ["preview", "home", "pulumi stack select --create home"],
+  ["up", "hmoe", "no stack named 'hmoe' found"],
+])("%s without a state for the stack %s says: %s", async (command, stack, message) => {
+  const pulumi = `echo "error: no stack named '${stack}' found" >&2; exit 255`;
+  const { stdout, stderr } = await cliProject({}, { pulumi }).run(command, "--stack", stack);
+  expect(stdout + stderr).toContain(message);
+});
+
+test.each([
+  ["infra/home", "is locked by a run of ada@desk (process 7)"],
+  ["infra/test", "the preview has started"],
+  ["other/home", "the preview has started"],
+])("with a lock on %s, up says for infra/home: %s", async (locked, message) => {
+  const lock = JSON.stringify({ username: "ada", hostname: "desk", pid: 7 });
+  const files = { [`state/.pulumi/locks/organization/${locked}/a.json`]: lock };
+  const pulumi = `case $1 in
+    whoami) echo '{ "url": "file://./state?metadata=skip" }';;
+    preview) echo the preview has started; exit 1;;
+  esac`;
+  const { stdout, stderr } = await cliProject(files, { pulumi }).run("up", "--stack", "home");
+  expect(stdout + stderr).toContain(message);
+});
