@@ -1,16 +1,23 @@
-# Runs the acceptance test every night, on three QEMU machines with the official Talos images.
+# Runs the acceptance test every night and before a release, on three QEMU machines with the
+# official Talos images.
 # This workflow has not run on GitHub yet.
 name: Acceptance
 on:
   schedule:
     - cron: "47 3 * * *"
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      ref:
+        description: The commit to test
+        type: string
+        required: true
 
 permissions:
   contents: read
 
 concurrency:
-  group: acceptance
+  group: acceptance-${{ inputs.ref }}
   cancel-in-progress: true
 
 defaults:
@@ -27,6 +34,7 @@ jobs:
     steps:
       - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
         with:
+          ref: ${{ inputs.ref }}
           persist-credentials: false
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with:
@@ -35,9 +43,10 @@ jobs:
       - run: npm ci
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
       - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
-      - name: Read the declared Talos version
+      - name: Read the declared versions
         run: |
           sed -n 's/^ *phoebe:talosVersion: */TALOS=/p' Pulumi.lab.yaml >> "$GITHUB_ENV"
+          sed -n 's/^ *phoebe:kubernetesVersion: */KUBERNETES=/p' Pulumi.lab.yaml >> "$GITHUB_ENV"
       - name: Start three machines in maintenance mode, with the first release of that minor version
         run: |
           sudo apt-get update
@@ -52,6 +61,8 @@ jobs:
         run: |
           options=(--set "talosVersion=${TALOS%.*}.0")
           [ "$TALOS" = "${TALOS%.*}.0" ] || options+=(--to-talos "$TALOS")
+          minor=$(cut -d. -f2 <<< "$KUBERNETES")
+          options+=(--set "kubernetesVersion=v1.$((minor - 1)).0" --to-kubernetes "$KUBERNETES")
           npm run acceptance -- 10.5.0.2 10.5.0.3 10.5.0.4 "${options[@]}"
       - name: Show the logs
         if: ${{ failure() }}

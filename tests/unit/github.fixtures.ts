@@ -16,7 +16,8 @@ interface Job {
   environment?: string;
   concurrency?: Record<string, unknown>;
   permissions?: Record<string, string>;
-  steps: Step[];
+  /** Absent if the job calls another workflow. */
+  steps?: Step[];
 }
 
 export const workflows = globSync(".github/workflows/*.yaml").map((file) => ({
@@ -27,6 +28,11 @@ export const workflows = globSync(".github/workflows/*.yaml").map((file) => ({
   }),
 }));
 export const jobs = workflows.flatMap(({ file, jobs, permissions }) =>
-  Object.entries(jobs).map(([name, job]) => ({ name: `${file}: ${name}`, permissions, ...job })),
+  Object.entries(jobs).map(([name, job]) => ({
+    name: `${file}: ${name}`,
+    permissions,
+    ...job,
+    steps: job.steps ?? [],
+  })),
 );
 export const steps = jobs.flatMap((job) => job.steps);

@@ -99,7 +99,7 @@ describe("the upgrade after a merge", () => {
   });
 
   test("puts no expression into a script", () => {
-    const all = Object.values(workflow?.jobs ?? {}).flatMap(({ steps }) => steps);
+    const all = Object.values(workflow?.jobs ?? {}).flatMap(({ steps = [] }) => steps);
     expect(all.filter(({ run }) => run?.includes("${{"))).toEqual([]);
   });
 
@@ -123,7 +123,7 @@ describe("the upgrade after a merge", () => {
   });
 
   test("uploads only the ending and encrypted snapshots", () => {
-    const uploads = job?.steps.filter(({ uses }) => uses?.includes("upload-artifact")) ?? [];
+    const uploads = job?.steps?.filter(({ uses }) => uses?.includes("upload-artifact")) ?? [];
     const paths = uploads.map((step) => String(step.with?.path).split("/results/")[1]);
     expect(paths).toEqual(["snapshots/*.sops", "up.*"]);
   });
@@ -163,6 +163,18 @@ test("the starter apps have no digest, which Renovate would leave behind", () =>
 test("only a package that goes to the registry stops being private", () => {
   expect(JSON.parse(readFileSync("package.json", "utf8")).private).toBe(true);
   expect(steps.filter(({ run }) => /npm (publish|pkg delete private)/.test(run ?? ""))).toEqual([
-    expect.objectContaining({ if: "env.TAG && vars.PUBLISH_TO_NPM == 'true'" }),
+    expect.objectContaining({ if: "vars.PUBLISH_TO_NPM == 'true'" }),
   ]);
+});
+
+test("a release needs the acceptance test to pass for the same commit", () => {
+  const jobsOf = (name: string) => workflows.find(({ file }) => file.endsWith(name))?.jobs ?? {};
+  const { acceptance, release } = jobsOf("release.yaml");
+  expect(release).toMatchObject({ needs: expect.arrayContaining(["acceptance"]) });
+  expect(release?.if).toBeUndefined();
+  expect(acceptance).toMatchObject({
+    uses: "./.github/workflows/acceptance.yaml",
+    with: { ref: release?.steps?.[0]?.with?.ref },
+  });
+  expect(jobsOf("acceptance.yaml").qemu?.steps?.[0]?.with?.ref).toContain("inputs.ref");
 });
