@@ -11,6 +11,7 @@ export interface Options {
   readonly set?: readonly string[];
   readonly toSchematic?: string;
   readonly toTalos?: string;
+  readonly toKubernetes?: string;
   readonly skip?: readonly string[];
   readonly continue?: boolean;
 }
@@ -35,6 +36,7 @@ export const command = new Command("npm run acceptance --")
   .option("--set <key=value>", "a stack setting, such as nodeTimeout=3600 (repeatable)", collect)
   .option("--to-schematic <file>", "the schematic to change to (default: adds util-linux-tools)")
   .option("--to-talos <version>", "the Talos version to upgrade to")
+  .option("--to-kubernetes <version>", "the Kubernetes version to upgrade to")
   .option("--skip <step>", "skip a step (repeatable)", collect)
   .option("--continue", "resume the last run after its last passed step");
 

@@ -74,6 +74,7 @@ async function runSteps(
     const start = Date.now();
     const logFile = `${progress.folder}/${step.name}.log`;
     try {
+      await tryBadPatch(step, progress, logFile);
       await applyStep(step, progress.folder, logFile);
       progress.bootIds = await verifyStep(step, progress);
     } catch (error) {
@@ -89,21 +90,47 @@ async function runSteps(
   return undefined;
 }
 
+const upArguments = (folder: string) => [
+  "up",
+  "--stack=acceptance",
+  `--config-file=${folder}/${stackFile}`,
+  "--yes",
+  "--skip-preview",
+  "--non-interactive",
+  "--color=never",
+  "--suppress-outputs",
+];
+
+/** Applies a step's bad patch, if it has one, and checks that the same run rolls it back. */
+async function tryBadPatch(step: PlannedStep, progress: Progress, logFile: string): Promise<void> {
+  const { settings, patch, badPatch } = step;
+  if (!patch || !badPatch) return;
+  const { folder } = progress;
+  const contract = String(settings.talosContract);
+  const up = () => runLogged(logFile, "pulumi", upArguments(folder));
+  // An earlier step may have been skipped, or this step interrupted.
+  writeSettings(folder, settings);
+  writePatch(folder, patch, contract);
+  await up();
+
+  writePatch(folder, badPatch, contract);
+  const failure = await up().then(
+    () => new UserError("pulumi up has accepted the bad patch."),
+    (error: Error) => error,
+  );
+  writePatch(folder, patch, contract);
+  if (!/was\s+rolled\s+back/.test(failure.message)) throw failure;
+  console.log("  pulumi up failed, and reported a rollback.");
+  // Verify now, because the next run would also repair a node that was not rolled back.
+  await verifyStep(step, progress);
+}
+
 async function applyStep(step: PlannedStep, folder: string, logFile: string): Promise<void> {
   const { name, settings, patch, afterUp } = step;
   writeSettings(folder, settings);
   if (patch) writePatch(folder, patch, String(settings.talosContract));
 
-  const args = [
-    "up",
-    "--stack=acceptance",
-    `--config-file=${folder}/${stackFile}`,
-    "--yes",
-    "--skip-preview",
-    "--non-interactive",
-    "--color=never",
-    "--suppress-outputs",
-  ];
+  const args = upArguments(folder);
   const firstRun = await runLogged(logFile, "pulumi", args);
   if (afterUp) await retry(name, Number(settings.nodeTimeout), () => afterUp(logFile));
   const secondRun = await runLogged(logFile, "pulumi", [...args, "--expect-no-changes"]);

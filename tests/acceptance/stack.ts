@@ -28,6 +28,7 @@ export const stackFile = "Pulumi.acceptance.yaml";
 /** The values that the test sets in every node's machine config. */
 export interface Patch {
   readonly swappiness: string;
+  readonly otherSysctls?: Readonly<Record<string, string>>;
   readonly environment?: Readonly<Record<string, string>>;
 }
 
@@ -127,8 +128,8 @@ export function writeSettings(folder: string, settings: Settings): void {
  * variables are separate config documents instead of keys under `machine`.
  */
 export function writePatch(folder: string, patch: Patch, talosContract: string): void {
-  const { swappiness, environment: env } = patch;
-  const sysctls = { "vm.swappiness": swappiness };
+  const { swappiness, otherSysctls, environment: env } = patch;
+  const sysctls = { "vm.swappiness": swappiness, ...otherSysctls };
   const apiVersion = "v1alpha1";
   const documents =
     minorOf(talosContract) < minorOf("v1.14")

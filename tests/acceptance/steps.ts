@@ -14,6 +14,8 @@ export interface Step {
   readonly skipReason?: string;
   readonly settings?: Settings;
   readonly patch?: Patch;
+  /** A patch that is tried after `patch`. Its run must fail, and return the nodes to `patch`. */
+  readonly badPatch?: Patch;
   /** Runs after `pulumi up`. It may be retried, so it must be idempotent. */
   readonly afterUp?: (logFile: string) => Promise<void>;
   /** If true, every node must reboot. Otherwise none may. */
@@ -46,11 +48,17 @@ export function defineSteps(
   ];
 }
 
-function changeSteps(folder: string, { toSchematic, toTalos }: Options): Step[] {
+function changeSteps(folder: string, { toSchematic, toTalos, toKubernetes }: Options): Step[] {
   return [
     {
       name: "live-change",
       description: "change a kernel parameter without a reboot",
+      patch: { swappiness: "11" },
+    },
+    {
+      name: "bad-patch",
+      description: "set a kernel parameter that does not exist, which is rolled back",
+      badPatch: { swappiness: "13", otherSysctls: { "vm.unknown": "1" } },
       patch: { swappiness: "11" },
     },
     {
@@ -71,6 +79,12 @@ function changeSteps(folder: string, { toSchematic, toTalos }: Options): Step[] 
       skipReason: toTalos ? undefined : "needs --to-talos <version>",
       settings: { talosVersion: toTalos },
       reboots: true,
+    },
+    {
+      name: "kubernetes",
+      description: `upgrade to Kubernetes ${toKubernetes}`,
+      skipReason: toKubernetes ? undefined : "needs --to-kubernetes <version>",
+      settings: { kubernetesVersion: toKubernetes },
     },
   ];
 }

@@ -3,6 +3,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
+import { kubernetesVersions } from "../../lab/tools.ts";
 import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 
@@ -28,6 +29,8 @@ test("the acceptance test passes after an interruption", async () => {
     ...machines.map(({ address }) => toLoopback(address)),
     "--to-talos",
     newer,
+    `--set=kubernetesVersion=${kubernetesVersions().at(-2)}`,
+    `--to-kubernetes=${kubernetesVersions().at(-1)}`,
     ...settings,
   ];
   const spawnAcceptance = (...flags: string[]) =>
@@ -42,7 +45,7 @@ test("the acceptance test passes after an interruption", async () => {
 
   const interrupted = await step("Ctrl-C interrupts it", async () => {
     const run = spawnAcceptance("--disk=/dev/sda");
-    await waitForOutput(run, /\/7 live-change/);
+    await waitForOutput(run, /\/9 live-change/);
     run.kill("SIGINT");
     return run;
   });
@@ -57,7 +60,8 @@ test("the acceptance test passes after an interruption", async () => {
     spawnAcceptance("--disk=/dev/sda", "--continue"),
   );
   expect(resumed.exitCode, resumed.all).toBe(0);
-  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(7);
+  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(9);
+  expect(resumed.all).toContain("reported a rollback");
   expect(await lab.machine("acc-c1")).toMatchObject({ configured: true, talosVersion: newer });
   expect(await lab.machine("acc-w1")).toMatchObject({ configured: false, stage: "maintenance" });
 
