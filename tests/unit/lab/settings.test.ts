@@ -1,6 +1,6 @@
 import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { readDeclaredSettings } from "../../../lab/settings.ts";
 import { syncScriptOf, writeScript } from "../../../lab/shell.ts";
 import { pulumiShowingConfig } from "../../fake-programs.ts";
@@ -52,5 +52,8 @@ test("in a lab's shell, decrypted values are reused until they are edited", asyn
 
 test("a value stays encrypted if Pulumi cannot decrypt it", async () => {
   const { read } = createLab("exit 1");
+  const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  onTestFinished(() => write.mockRestore());
   expect(await read({ endpoint: encrypted })).toMatchObject({ endpoint: encrypted });
+  expect(write).toHaveBeenCalledWith(expect.stringContaining("Pulumi could not read endpoint"));
 });
