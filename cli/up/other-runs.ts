@@ -1,4 +1,4 @@
-/** What another run, active or killed, has left in Pulumi's backend. A preview reports none of it. */
+/** What another run, active or killed, has left in Pulumi's backend. A preview omits it. */
 import { globSync } from "node:fs";
 import { userInfo } from "node:os";
 import { basename, join, resolve } from "node:path";

@@ -90,16 +90,18 @@ async function runSteps(
   return undefined;
 }
 
-const upArguments = (folder: string) => [
-  "up",
-  "--stack=acceptance",
-  `--config-file=${folder}/${stackFile}`,
-  "--yes",
-  "--skip-preview",
-  "--non-interactive",
-  "--color=never",
-  "--suppress-outputs",
-];
+function upArguments(folder: string): string[] {
+  return [
+    "up",
+    "--stack=acceptance",
+    `--config-file=${folder}/${stackFile}`,
+    "--yes",
+    "--skip-preview",
+    "--non-interactive",
+    "--color=never",
+    "--suppress-outputs",
+  ];
+}
 
 /** Applies a step's bad patch, if it has one, and checks that the same run rolls it back. */
 async function tryBadPatch(step: PlannedStep, progress: Progress, logFile: string): Promise<void> {

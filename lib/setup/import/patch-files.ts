@@ -4,7 +4,7 @@
  * The input has one `Layer` for each patch folder, such as `global` or `nodes/w1`: the folder's
  * nodes, and the config documents that they need. A folder gets these files:
  *
- * - `clear.yaml` deletes the values that a later file has to replace, because Talos would merge them.
+ * - `clear.yaml` deletes values that a later file has to replace, because Talos would merge them.
  * - `forms.yaml` is for settings that Talos accepts in two forms: as a key of the legacy `v1alpha1`
  *   document, or as a document of their own. It keeps each in the form that the nodes have now.
  * - The other files have the settings, by topic, such as `kubelet.yaml`.
@@ -162,7 +162,7 @@ function withoutInstaller(document: object): object {
  * Returns the content of a layer's forms.yaml. An empty legacy key or document makes phoebe render
  * a setting in that form. One is needed where the other patches would leave the wrong form.
  *
- * @param documentsIn - Returns the patch documents of this folder, or of one that is applied earlier.
+ * @param documentsIn - Returns the patch documents of this folder, or of an earlier one.
  * @param contract - The stack's `talosContract`, which decides the form if no patch does.
  */
 function documentsToKeepForms(
