@@ -110,6 +110,14 @@ describe("minReadySeconds", () => {
     expect(log.filter((line) => line.includes("checking again in 30 s"))).toHaveLength(1);
   });
 
+  test("passes only once for all new nodes", async () => {
+    const minReadySeconds = 300;
+    const sim = new Simulation({ controlPlane: 1, workers: 9, stack: { minReadySeconds } });
+    const { seconds } = await converge(sim);
+    expect(seconds).toBeGreaterThan(minReadySeconds);
+    expect(seconds).toBeLessThan(2 * minReadySeconds);
+  });
+
   test("does not delay an edit that restarts nothing", async () => {
     const sim = await smallCluster();
     sim.stack.patch("sysctl");
@@ -503,6 +511,16 @@ test("a run that was killed before its last comparison leaves work for the next"
   expect(await previewText(sim)).toContain("An earlier rollout is unfinished");
   expect((await converge(sim)).steps).toEqual(["ready", "finish"]);
   expect(await previewText(sim)).toBe("");
+});
+
+test("a halt is not also called unfinished while its fix awaits verification", async () => {
+  const { sim } = await haltedAtW1();
+  sim.stack.patch("kubelet", "w1");
+  sim.after("applyConfig w1", () => sim.kill());
+  await sim.up();
+  const text = await previewText(sim);
+  expect(text).toContain("halted");
+  expect(text).not.toContain("is unfinished");
 });
 
 test("the baseline outlasts a run that ends while another operator changes a node", async () => {
