@@ -112,8 +112,8 @@ test.each([
 });
 
 test("a request that times out names the machine, and what to do", async () => {
-  const timeOut = () => Promise.reject(new UserError("talosctl get timed out after 20 s"));
-  const talos = { getInMaintenance: timeOut, machineFacts: timeOut, maintenance: timeOut };
+  const timeOut = () => Promise.reject(new UserError("timed out"));
+  const talos = { maintenanceApi: { get: timeOut }, machineFacts: timeOut, architecture: timeOut };
   await expect(inspectMachine(talos as never, "10.0.0.1", "v1.14")).rejects.toThrow(
     /Cannot read the \w+ of the machine at 10.0.0.1: .*timed out.*init again/s,
   );

@@ -91,13 +91,18 @@ test("plain HTTP is sent to an HTTP proxy without a tunnel", async () => {
   expect(await (await httpFetch(url)).text()).toBe(url);
 });
 
-test("only the two proxy-aware modules open connections", () => {
+test("only the proxy-aware modules open connections", () => {
   const opensConnection =
     /\bfetch\(|"node:http[s2]?"|\b(connect|createConnection)\b.*"node:(net|tls)"/;
   const files = globSync("{cli,components,lib}/**/*.ts").filter((file) =>
     opensConnection.test(readFileSync(file, "utf8")),
   );
-  expect(files.sort()).toEqual(["lib/clients/net/http.ts", "lib/clients/net/sockets.ts"]);
+  expect(files.sort()).toEqual([
+    "lib/clients/net/http.ts",
+    "lib/clients/net/sockets.ts",
+    // It speaks HTTP/2 on a socket from sockets.ts.
+    "lib/clients/talos/connection.ts",
+  ]);
 });
 
 test("the Pulumi program connects to its engine without the proxy", async () => {
