@@ -49,7 +49,7 @@ export function createLabProgram(): PhoebeCommand {
 function defineLifecycle(lab: LabProgram): void {
   lab
     .defaultCommand("up")
-    .description("start the lab and run pulumi up (the default)")
+    .description("start the lab and run phoebe up (the default)")
     .example("npm run lab -- up --stack home")
     .runs(async () => (await load()).up);
   lab

@@ -29,7 +29,7 @@ import { resetLab, type StartedLab, startLab, stopLab } from "./start.ts";
 import { helmCli, kubernetes, kubernetesVersions } from "./tools.ts";
 import { bringUp } from "./up.ts";
 
-/** Starts the lab and runs `pulumi up`. Returns the exit code of `phoebe status`. */
+/** Starts the lab and runs `phoebe up`. Returns the exit code of `phoebe status`. */
 export async function up(options: LabOptions): Promise<number> {
   const folder = labFolder(options);
   const { stack } = await withLabLock(folder, async () => {

@@ -31,9 +31,9 @@ test("homelab comes up without a leak, is restored, and gains and loses a node",
   const firstRun = await step("the lab brings up two empty machines and a used one", async () => {
     await preinstall(lab, "intel", "v1.13.3");
     const text = await lab.command();
-    expect(text).toMatch(/\[(\d+)\/\1\] /); // The last line of the progress display.
+    expect(text).toMatch(/^Summary: 3 of 3 nodes /m);
     expect(text).not.toContain("command:local:Command");
-    return text + lab.read("logs/pulumi-up.log");
+    return text;
   });
   await lab.writeCredentials();
   await step("the cluster is as declared", () => expectAsDeclared(lab));
