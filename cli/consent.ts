@@ -2,6 +2,7 @@
 import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
 import { consentNameOf, detailsOf } from "../lib/rollout/observe/data/loss.ts";
 import { UserError } from "../lib/util/errors.ts";
+import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import { readConfirmation } from "./prompt.ts";
 
 /** The options of the commands that erase data. */
@@ -30,9 +31,11 @@ export function promptForConsent(
       const advice = "Nothing was changed. To confirm this, use a terminal and omit --yes.";
       throw new UserError([...identityWarnings, advice].join("\n"));
     }
-    const warningLines = [...warnings, ...identityWarnings].map((text) => `Warning: ${text}`);
+    const warningLines = [...warnings, ...identityWarnings].map(
+      (text) => `${style.warning("Warning:")} ${text}`,
+    );
     const lines = [...describeWipe(clusterName, plan), ...consequences, ...warningLines];
-    process.stderr.write(`${lines.join("\n")}\n`);
+    process.stderr.write(forStream(`${lines.join("\n")}\n`, process.stderr));
     if (options.yes) return;
 
     const message = `Type the cluster's name (${clusterName}) to continue`;
@@ -43,7 +46,7 @@ export function promptForConsent(
 
 /** Prints what `--dry-run` shows: the disks and the data that the prompt would list. */
 export function printWipePlan(clusterName: string, plan: WipePlan): undefined {
-  console.log(describeWipe(clusterName, plan).join("\n"));
+  console.log(forStream(describeWipe(clusterName, plan).join("\n")));
 }
 
 /** Returns the lines that name the cluster, its nodes, their disks and the data that is lost. */
@@ -52,13 +55,16 @@ function describeWipe(clusterName: string, plan: WipePlan): string[] {
     node.address ? `  ${node.hostname} (${node.address})` : `  ${node.hostname}`,
     ...describeDisks(node).map((disk) => `    ${disk}`),
   ]);
-  return [`Cluster ${clusterName}:`, ...nodes, ...describeLosses(plan)];
+  return [style.strong(`Cluster ${clusterName}:`), ...nodes, ...describeLosses(plan)];
 }
 
 function describeLosses({ nodes, losses }: WipePlan): string[] {
   if (losses.length > 0) {
     const lines = losses.map((loss) => `  ${consentNameOf(loss)}${detailsOf(loss)}`);
-    return ["No other copy of this data is known to be healthy, so it is lost:", ...lines];
+    return [
+      style.danger("No other copy of this data is known to be healthy, so it is lost:"),
+      ...lines,
+    ];
   }
   const erases = nodes.some(({ partitions, installDisk }) => partitions.length > 0 || installDisk);
   return erases
@@ -69,7 +75,7 @@ function describeLosses({ nodes, losses }: WipePlan): string[] {
 }
 
 function describeDisks({ partitions, installDisk }: WipePlan["nodes"][number]): string[] {
-  if (installDisk) return [`installs Talos, erasing ${installDisk}`];
+  if (installDisk) return [`installs Talos, ${style.danger(`erasing ${installDisk}`)}`];
   if (partitions.length === 0) return ["nothing to erase"];
-  return partitions.map(({ device, label }) => `erases ${device} (${label})`);
+  return partitions.map(({ device, label }) => style.danger(`erases ${device} (${label})`));
 }

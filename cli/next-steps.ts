@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { localBackendUrl } from "../lib/setup/backend.ts";
 import { hasBackend } from "../lib/setup/project.ts";
+import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import { canPrompt } from "./prompt.ts";
 import { stackInEnvironment } from "./select-stack.ts";
 
@@ -33,7 +34,7 @@ export function createStack(root: string, stack: string): string[] {
 
 /** Formats commands for the user to run, one per line. */
 export const formatNextSteps = (commands: readonly string[]) =>
-  `Next: ${commands.join("\n      ")}`;
+  forStream(`${style.strong("Next:")} ${commands.map(style.command).join("\n      ")}`);
 
 /** Says that a file of keys exists only on this computer. */
 export const formatBackupStep = (file: string) =>

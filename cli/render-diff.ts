@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { styleText } from "node:util";
 import { ExecaError, execa } from "execa";
 import { argv } from "../lib/clients/arguments.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
@@ -11,6 +10,7 @@ import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { removeWorktree, safeGitOptions } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { filterText } from "../lib/util/redact.ts";
+import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import { findEdits, type NodeDiff } from "./config-edits.ts";
 
 /**
@@ -113,6 +113,6 @@ async function formatPatch(folder: string): Promise<string> {
   const patch = await diffFolders(folder, "--no-prefix", "--unified=5");
   // git's own colors are configurable, and the output filter would print them as text.
   return patch.replace(/^[-+].*/gm, (line) =>
-    styleText(line.startsWith("+") ? "green" : "red", line),
+    forStream(line.startsWith("+") ? style.good(line) : style.removed(line)),
   );
 }

@@ -3,6 +3,7 @@ import { systemClock } from "../lib/clients/system.ts";
 import type { AskConsent } from "../lib/operations/wipe.ts";
 import { formatRows } from "../lib/rollout/progress/rows.ts";
 import type { Display } from "../lib/rollout/progress/run.ts";
+import { screenStyle } from "../lib/util/style.ts";
 import { refreshIntervalMs, Screen } from "./screen.ts";
 
 /** The rows of one command. */
@@ -20,7 +21,8 @@ export function createRows(): Rows {
   let timer: NodeJS.Timeout | undefined;
   const display: Display = {
     start(read) {
-      const draw = () => screen.draw(isHidden ? [] : formatRows(read(), systemClock.now()));
+      const draw = () =>
+        screen.draw(isHidden ? [] : formatRows(read(), systemClock.now(), screenStyle));
       timer = setInterval(draw, refreshIntervalMs);
     },
     print: (text) => screen.print([text]),

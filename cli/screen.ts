@@ -3,6 +3,7 @@ import { createLogUpdate } from "log-update";
 import { wrapRows } from "../lib/rollout/progress/wrap.ts";
 import { whileDrawing } from "../lib/util/output.ts";
 import { filterText } from "../lib/util/redact.ts";
+import { forStream } from "../lib/util/style.ts";
 
 /** How often live lines are brought up to date. */
 export const refreshIntervalMs = 250;
@@ -35,6 +36,6 @@ export class Screen {
   /** Filters before wrapping, because a wrapped secret would not be recognized. */
   #format(lines: readonly string[]): string {
     const text = filterText(lines.join("\n"));
-    return this.isLive ? wrapRows(text) : text;
+    return forStream(this.isLive ? wrapRows(text) : text);
   }
 }

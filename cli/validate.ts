@@ -1,4 +1,3 @@
-import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
 import { checkSchematics, type Stack } from "../lib/config/load.ts";
 import { previousToolWarnings } from "../lib/config/previous-tools.ts";
@@ -14,6 +13,7 @@ import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { printJson } from "../lib/util/output.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { pluralize } from "../lib/util/strings.ts";
+import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { namedOrAllStacks } from "./select-stack.ts";
@@ -121,7 +121,7 @@ function formatValidation(result: Validation): string {
     `${heading} (${pluralize(nodes, "node")}, ${pluralize(releases, "release")})`,
     ...(note ? [note] : []),
     ...warnings.map(
-      (warning) => `${styleText("yellow", "Warning:")} ${warning.replaceAll("\n", "\n    ")}`,
+      (warning) => `${forStream(style.warning("Warning:"))} ${warning.replaceAll("\n", "\n    ")}`,
     ),
     ...(secrets ? ["The secrets are readable and complete."] : []),
     ...(rebuild ? [formatRebuild(rebuild)] : []),
@@ -129,6 +129,6 @@ function formatValidation(result: Validation): string {
 }
 
 function formatVerdict(valid: Verdict): string {
-  if (valid === null) return styleText("yellow", "unchecked");
-  return valid ? styleText("green", "valid") : styleText("red", "invalid");
+  if (valid === null) return forStream(style.warning("unchecked"));
+  return forStream(valid ? style.good("valid") : style.danger("invalid"));
 }

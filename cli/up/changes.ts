@@ -4,6 +4,7 @@ import type { StepEventMetadata } from "@pulumi/pulumi/automation/index.js";
 import { alignColumns } from "../../lib/rollout/progress/format.ts";
 import { stepCommand } from "../../lib/steps/protocol.ts";
 import { abbreviate } from "../../lib/util/strings.ts";
+import { plainStyle, type Role } from "../../lib/util/style.ts";
 import { valueAt } from "../../lib/util/values.ts";
 
 /** An operation of Pulumi's engine on a resource. */
@@ -87,6 +88,11 @@ export function verbOf({ step: { op }, isRefresh }: Change): string {
   return op === "same" ? "update" : op;
 }
 
+function roleOf({ step: { op }, isRefresh }: Change): Role {
+  if (!isRefresh && /delete|replace/.test(op)) return "danger";
+  return op === "create" ? "good" : "warning";
+}
+
 function notesOf(change: Change): readonly string[] {
   const { step } = change;
   if (change.isRefresh) return [step.new ? "has changed outside Pulumi" : "is gone"];
@@ -110,6 +116,7 @@ function notesOf(change: Change): readonly string[] {
 export function formatChanges(
   changes: readonly Change[],
   states?: Readonly<Record<Change["state"], string>>,
+  style = plainStyle,
 ): string[] {
   return alignColumns(
     changes.map((change) => {
@@ -117,7 +124,7 @@ export function formatChanges(
       const notes = notesOf(change);
       const type = isAppStep(step) ? "app" : step.type;
       return [
-        `  ${verbOf(change)}`,
+        `  ${style[roleOf(change)](verbOf(change))}`,
         [
           `${type} ${resourceNameOf(step.urn)}`,
           notes.length > 0 ? ` (${abbreviate(notes)})` : "",

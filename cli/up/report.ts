@@ -1,6 +1,7 @@
 /** Collects what Pulumi reports during a preview or an update. */
 import type { DiagnosticEvent, EngineEvent } from "@pulumi/pulumi/automation/index.js";
 import { stoppedMessage } from "../../lib/steps/protocol.ts";
+import { screenStyle } from "../../lib/util/style.ts";
 import { type Change, isPhoebeStep, resourceNameOf, stackType, verbOf } from "./changes.ts";
 
 /** A message that Pulumi would print at the end of a run. */
@@ -89,6 +90,19 @@ export class EngineReport {
       .filter((message) => !isRepetition(message) && !(hasCause && lostEngine.test(message.text)))
       .map(formatMessage);
   }
+}
+
+/** The label that Pulumi puts before a message. It may follow a resource's name. */
+const labelPattern = /(?<=^(?:\S+: )?)(?:warning|error):/;
+
+/** Marks the label of each warning and error, and puts a blank line between such messages. */
+export function markMessages(messages: readonly string[]): string[] {
+  const mark = (label: string) =>
+    label === "error:" ? screenStyle.danger(label) : screenStyle.warning("Warning:");
+  return messages.flatMap((text, index) => [
+    ...(index > 0 && labelPattern.test(text) ? screenStyle.gap : []),
+    text.replace(labelPattern, mark),
+  ]);
 }
 
 const formatMessage = ({ urn, text }: Message) => (urn ? `${resourceNameOf(urn)}: ${text}` : text);

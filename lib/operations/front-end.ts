@@ -5,17 +5,20 @@
 
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import type { ProcessInfo } from "../clients/pulumi-process.ts";
+import type { Blocked } from "../rollout/model/plan.ts";
 import { writeAtomically } from "../util/files.ts";
 import { makePreviewFolder, previewFileOf } from "./preview-file.ts";
 
 /** The plan of a preview, without secrets. */
 export interface ShownPlan {
-  /** The plan's text, without its warnings. Empty if there is nothing to say. */
+  /** The plan's text in `screenStyle`, without its warnings. Empty if there is nothing to say. */
   readonly text: string;
   /** The releases that the text lists, as `<namespace>/<release>`. */
   readonly releases: readonly string[];
   /** False if no node answered, so that a plan without changes proves nothing. */
   readonly hasReadCluster: boolean;
+  /** How much of the plan is blocked, and the text that says why, in `screenStyle`. */
+  readonly blocked?: { readonly extent: Blocked; readonly text: string };
 }
 
 const planFileOf = (root: string, frontEnd: ProcessInfo) => `${previewFileOf(root, frontEnd)}.plan`;

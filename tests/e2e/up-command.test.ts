@@ -200,6 +200,16 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     expect(await lab.machine("up-c1")).toMatchObject({ talosVersion: "v1.14.2" });
   });
 
+  await step("a plan that can only fail asks nothing", async () => {
+    const { talosVersion } = await lab.machine("up-c1");
+    await lab.configure({ talosVersion: "v1.14.1" });
+    const { exitCode, all } = await lab.spawn("phoebe", ["up"]);
+    expect(all).toMatch(/^Blocked: .*^ +PHOEBE_ALLOW=downgrade.*could only fail/ms);
+    expect(all).not.toContain("add --yes");
+    expect(exitCode).toBe(1);
+    await lab.configure({ talosVersion });
+  });
+
   await step("an adoption says that no machine was changed", async () => {
     await lab.deleteState();
     const { text } = await lab.upWithoutCheck();

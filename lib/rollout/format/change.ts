@@ -3,6 +3,7 @@
 import { diff } from "node:util";
 import { stringify } from "yaml";
 import type { SchematicChange, SchematicItem } from "../../config/machines/schematic-contents.ts";
+import { plainStyle, type Style } from "../../util/style.ts";
 import type { ShownChange } from "../model/plan.ts";
 
 const maxValueLength = 160;
@@ -23,18 +24,25 @@ const effectNotes = {
  * Formats a config change as lines. A single value takes one line, such as
  * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff.
  */
-export function formatChange({ path, before, after, effect }: ShownChange): string[] {
+export function formatChange(
+  { path, before, after, effect }: ShownChange,
+  style = plainStyle,
+): string[] {
   if ([before, after].some((json) => /^[[{]/.test(json ?? "")))
-    return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after)];
+    return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after, style)];
   const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
-  return [`${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`];
+  const values = `${style.removed(excerpt(from, to))} → ${style.good(excerpt(to, from))}`;
+  return [`${path}: ${values}${effectNotes[effect]}`];
 }
 
 /** A worker chooses which schematic it reports, and must not push the plan off the screen. */
 const maxSchematicItems = 20;
 
 /** Formats a schematic's change as lines, such as `- extension siderolabs/iscsi-tools`. */
-export function formatSchematicChange(change: SchematicChange | "unknown"): string[] {
+export function formatSchematicChange(
+  change: SchematicChange | "unknown",
+  style = plainStyle,
+): string[] {
   if (change === "unknown")
     return ["changes unknown: could not read the old schematic from the node or Image Factory"];
   const list = (sign: string, items: readonly SchematicItem[]) => [
@@ -43,13 +51,16 @@ export function formatSchematicChange(change: SchematicChange | "unknown"): stri
       ? [`${sign} ${items.length - maxSchematicItems} more`]
       : []),
   ];
-  const lines = [...list("-", change.removed), ...list("+", change.added)];
+  const lines = [
+    ...list("-", change.removed).map(style.removed),
+    ...list("+", change.added).map(style.good),
+  ];
   return lines.length > 0
     ? lines
     : ["the same extensions and kernel arguments, listed differently"];
 }
 
-function diffAsYaml(before: string | undefined, after: string | undefined): string[] {
+function diffAsYaml(before: string | undefined, after: string | undefined, style: Style): string[] {
   const linesOf = (json: string | undefined) =>
     json ? stringify(JSON.parse(json), { lineWidth: 0 }).trimEnd().split("\n") : [];
   const entries = diff(linesOf(before), linesOf(after));
@@ -59,7 +70,9 @@ function diffAsYaml(before: string | undefined, after: string | undefined): stri
   const isShown = (index: number) =>
     isChanged.slice(Math.max(0, index - contextLines), index + contextLines + 1).includes(true);
   return entries.flatMap(([operation, line], index) => {
-    if (isShown(index)) return `${["+", " ", "-"][operation + 1]} ${line}`;
+    if (operation !== 0)
+      return operation < 0 ? style.good(`+ ${line}`) : style.removed(`- ${line}`);
+    if (isShown(index)) return `  ${line}`;
     return index === 0 || isShown(index - 1) ? "  …" : [];
   });
 }

@@ -1,6 +1,7 @@
 /** Turns the changes of Helm releases into text. */
 
 import { abbreviate } from "../../util/strings.ts";
+import { plainStyle, type Style } from "../../util/style.ts";
 import type { ReleaseChange } from "../model/plan.ts";
 import { formatChange } from "./change.ts";
 
@@ -12,16 +13,19 @@ export function countReleases(releases: readonly ReleaseChange[]): string | unde
 }
 
 /** Formats a row for each release, with its changed values and objects below. */
-export function formatReleases(releases: readonly ReleaseChange[]): string[] {
+export function formatReleases(releases: readonly ReleaseChange[], style = plainStyle): string[] {
   const width = Math.max(...releases.map(({ name }) => name.length));
   return releases.flatMap((release) => {
-    const [summary, ...objects] = describeEffect(release);
-    const details = [...release.values.flatMap(formatChange), ...objects];
+    const [summary, ...objects] = describeEffect(release, style);
+    const details = [...release.values.flatMap((each) => formatChange(each, style)), ...objects];
     return [`${release.name.padEnd(width)}   ${summary}`, ...details.map((line) => `  ${line}`)];
   });
 }
 
-function describeEffect({ from, to, values, effect, isUnmanaged }: ReleaseChange): string[] {
+function describeEffect(
+  { from, to, values, effect, isUnmanaged }: ReleaseChange,
+  style: Style,
+): string[] {
   const cause = from === to ? "values" : `${from ?? "not deployed"} → ${to}`;
   if (effect === "unknown") return [`${cause}: the effect is not known`];
   if (isUnmanaged)
@@ -42,6 +46,6 @@ function describeEffect({ from, to, values, effect, isUnmanaged }: ReleaseChange
     `${isRepeated ? "applied again" : cause}: restarts ${objectsOf("restarts").join(", ") || "nothing"}`,
     ...listed("creates"),
     ...listed("changes"),
-    ...objectsOf("deletes").map((object) => `deletes ${object}`),
+    ...objectsOf("deletes").map((object) => style.danger(`deletes ${object}`)),
   ];
 }

@@ -1,5 +1,6 @@
 /** The first line of a plan: what it means for those who use the cluster. */
 
+import type { Style } from "../../util/style.ts";
 import {
   type Action,
   type ApiInterruption,
@@ -11,12 +12,12 @@ import {
 import { countReleases } from "./releases.ts";
 
 /** For example `3 nodes reboot. No disk is erased. The Kubernetes API stays up.` */
-export function formatSummary(plan: Plan): string {
+export function formatSummary(plan: Plan, style: Style): string {
   return [
-    describeReboots(plan),
-    describeDisks(plan),
-    describeApi(plan),
-    countReleases(plan.shown.releases),
+    style.strong(describeReboots(plan)),
+    describeDisks(plan, style),
+    style[plan.shown.apiInterruption ? "warning" : "strong"](describeApi(plan) ?? ""),
+    style.strong(countReleases(plan.shown.releases) ?? ""),
   ]
     .filter(Boolean)
     .join(" ");
@@ -34,10 +35,10 @@ function describeReboots(plan: Plan): string {
   return count === 1 ? "1 node reboots." : `${count} nodes reboot.`;
 }
 
-function describeDisks({ work: { actions }, shown: { unread } }: Plan): string {
+function describeDisks({ work: { actions }, shown: { unread } }: Plan, style: Style): string {
   const [certain, possible] = [actions, unread.flatMap((node) => node.actions)].map(listDisks);
   const sentences = [certain && `Erases ${certain}.`, possible && `May erase ${possible}.`];
-  return sentences.filter(Boolean).join(" ") || "No disk is erased.";
+  return style.danger(sentences.filter(Boolean).join(" ")) || style.strong("No disk is erased.");
 }
 
 /** For example `/dev/sda on c1, c2; /dev/vda on w1`. */

@@ -35,8 +35,17 @@ export interface Wait {
   readonly endsAt?: number;
   /** The awaited workloads, as `<namespace>/<name>`, with the nodes on which they are not ready. */
   readonly workloads?: readonly { readonly name: string; readonly hostnames: readonly string[] }[];
+  /** The nodes on which something is worse than before the rollout. */
+  readonly degraded?: readonly string[];
   /** Once the wait is long: two logged lines, which a display keeps in view until the wait ends. */
   readonly notice?: { readonly cause: string; readonly advice: string };
+}
+
+/** A part of a Kubernetes upgrade, such as `kube-apiserver` on one node. */
+export interface ComponentUpgrade {
+  readonly name: string;
+  /** Undefined if the part belongs to no node, or if its node is not known. */
+  readonly hostname?: string;
 }
 
 /** A change that has been made, for the summary. */
@@ -72,6 +81,8 @@ export type ProgressEvent = WorkSubject &
     | { readonly type: "phase"; readonly phase: ProgressPhase }
     /** Without `wait`, the current wait has ended. */
     | { readonly type: "waiting"; readonly wait?: Wait }
+    /** A Kubernetes upgrade has turned to its next part. */
+    | { readonly type: "component"; readonly component: ComponentUpgrade }
     | { readonly type: "changed"; readonly change: CompletedChange }
     /**
      * Reported before a cordon is set and after it is removed, so that the summary lists every

@@ -372,3 +372,22 @@ export function kubernetesScopeOf({
   if (!kubernetesUpgrade) return "none";
   return kubernetesUpgrade.onlyKubeProxy ? "kube-proxy" : "control-plane";
 }
+
+/** A blocked run always fails. If it is `partly` blocked, it first makes its other changes. */
+export type Blocked = "partly" | "wholly";
+
+/** Returns how much of a plan is blocked. Undefined if nothing is. */
+export function howBlocked({ work, shown, prevented }: Plan): Blocked | undefined {
+  if (prevented.blocked.length === 0) return undefined;
+  const lists = [
+    work.actions,
+    work.labeledLater,
+    shown.releases,
+    shown.unread,
+    shown.adopted,
+    shown.unmanaged,
+  ];
+  const hasWork =
+    work.kubernetesUpgrade || work.bootstrapsOn || lists.some(({ length }) => length > 0);
+  return hasWork ? "partly" : "wholly";
+}

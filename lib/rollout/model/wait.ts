@@ -20,8 +20,8 @@ export interface WaitOptions {
   readonly maxPauseSeconds?: number;
   /** For a check with its own time limit: when it gives up, in seconds since the Unix epoch. */
   readonly endsAt?: () => number;
-  /** Returns the workloads that the last check has found not ready, for the display. */
-  readonly workloads?: () => Wait["workloads"];
+  /** Returns what the last check has found unhealthy, for the display. */
+  readonly affected?: () => Pick<Wait, "workloads" | "degraded">;
   /** The error's code (stop/catalog.ts). The default is `no-answer`. */
   readonly code?: StopCode;
   /** The nodes that the error names. The default is those of the last unmet conditions. */
@@ -91,12 +91,12 @@ export async function waitFor<T>(
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
     const notice = noticeFor(reason, () => stop);
-    const workloads = options.workloads?.();
+    const affected = options.affected?.();
     const plainReason = plainReasonOf(result, elapsed);
     const { topic } = kindOf({ code });
     context.report({
       type: "waiting",
-      wait: { condition: what, reason, plainReason, topic, endsAt, workloads, notice },
+      wait: { condition: what, reason, plainReason, topic, endsAt, ...affected, notice },
     });
     // Long waits log less often.
     if (

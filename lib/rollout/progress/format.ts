@@ -1,6 +1,7 @@
 /** Turns progress into text. */
 import { oneLine } from "../../util/lines.ts";
 import { pluralize } from "../../util/strings.ts";
+import { joinSections, plainStyle, type Role, type Style, withoutMarks } from "../../util/style.ts";
 import type { CompletedChange, Failure, ProgressEvent } from "../model/events.ts";
 import { describeCordoned, formatStop, type StopFormat } from "../stop/stop-text.ts";
 import {
@@ -39,10 +40,13 @@ export function formatCount({ nodes, releases = [] }: RunProgress): string {
 
 /** Pads every column to its widest cell. */
 export function alignColumns(rows: readonly (readonly string[])[]): string[] {
-  const widthOf = (column: number) => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  const lengthOf = (cell = "") => withoutMarks(cell).length;
+  const widthOf = (column: number) => Math.max(...rows.map((row) => lengthOf(row[column])));
+  const columns = Math.max(0, ...rows.map(({ length }) => length));
+  const widths = Array.from({ length: columns }, (_, column) => widthOf(column));
   return rows.map((row) =>
     row
-      .map((cell, column) => cell.padEnd(widthOf(column)))
+      .map((cell, column) => cell + " ".repeat((widths[column] ?? 0) - lengthOf(cell)))
       .join("  ")
       .trimEnd(),
   );
@@ -148,23 +152,27 @@ export const formatFailure = (failure: Failure, format: StopFormat) =>
   typeof failure === "string" ? failure.split("\n") : formatStop(failure, format);
 
 /** Formats the summary of a `phoebe` command, with how to resume. The caller prints any error. */
-export function formatSummary(run: RunProgress, now: number, command: string): string[] {
+export function formatSummary(
+  run: RunProgress,
+  now: number,
+  command: string,
+  style = plainStyle,
+): string[] {
   const state = stateOf(run);
-  return [
-    ...formatTable(run, now),
-    ...formatWarnings(run),
+  const again = `run ${style.command(command)} again`;
+  return joinSections(style, formatTable(run, now, style), formatWarnings(run, style), [
     ...describeCordoned(cordonedIn(run)),
     // A run that has ended while still "running" was interrupted.
-    ...(state === "running" ? [`To resume, run ${command} again.`] : []),
-    ...(state === "failed" ? [`To resume, do what the error says, and run ${command} again.`] : []),
-  ];
+    ...(state === "running" ? [`To resume, ${again}.`] : []),
+    ...(state === "failed" ? [`To resume, do what the error says, and ${again}.`] : []),
+  ]);
 }
 
 /** Lists each of a run's warnings once, with all the nodes or releases that it is about. */
-export function formatWarnings({ warnings = [] }: RunProgress): string[] {
+export function formatWarnings({ warnings = [] }: RunProgress, style: Style): string[] {
   return [...Map.groupBy(warnings, ({ text }) => oneLine(text))].map(([text, alike]) => {
     const names = [...new Set(alike.flatMap(({ about }) => about ?? []))].sort();
-    return `Warning: ${names.length > 0 ? `${names.join(", ")}: ` : ""}${text}`;
+    return `${style.warning("Warning:")} ${names.length > 0 ? `${names.join(", ")}: ` : ""}${text}`;
   });
 }
 
@@ -173,7 +181,7 @@ export const cordonedIn = ({ nodes }: RunProgress) =>
   nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
 
 /** What happened to each node, and to each changed release, in a run that has ended. */
-export function formatTable(run: RunProgress, now: number): string[] {
+export function formatTable(run: RunProgress, now: number, style: Style): string[] {
   const { nodes, releases = [], cluster } = run;
   const rowOf = (
     name: string,
@@ -182,7 +190,8 @@ export function formatTable(run: RunProgress, now: number): string[] {
   ) => {
     const seconds = isTimed ? secondsSpent(progress, now) : 0;
     const duration = seconds > 0 ? formatDuration(seconds) : "";
-    return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
+    const outcome = formatOutcome(progress);
+    return [`  ${name}`, style[outcomeRoles[outcome]](outcome), duration, formatDetails(progress)];
   };
   const rows = groupAlike(nodes).map((group) => {
     const first = group[0] as RunProgress["nodes"][number];
@@ -193,8 +202,9 @@ export function formatTable(run: RunProgress, now: number): string[] {
     if (each.outcome !== "unchanged") rows.push(rowOf(each.release, each));
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
+  const headline = `Summary: ${formatHeadline(run, formatDuration(now - run.startedAt))}`;
   return [
-    `Summary: ${formatHeadline(run, formatDuration(now - run.startedAt))}`,
+    style.strong(stateOf(run) === "finished" ? style.good(headline) : headline),
     ...alignColumns(rows),
   ];
 }
@@ -227,8 +237,22 @@ function groupAlike(nodes: RunProgress["nodes"]): RunProgress["nodes"][] {
 const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
   failedIn === "checking" && changes.length === 0 && !cordoned;
 
+/** The ways in which a node's work can end, and how each is shown. */
+export const outcomeRoles = {
+  done: "good",
+  adopted: "good",
+  failed: "danger",
+  unhealthy: "danger",
+  interrupted: "warning",
+  unfinished: "warning",
+  skipped: "warning",
+  paused: "faint",
+  unchanged: "faint",
+  "not started": "faint",
+} as const satisfies Record<string, Role>;
+
 /** Formats how a node's work has ended, in a word or two. */
-export function formatOutcome(progress: Progress): string {
+export function formatOutcome(progress: Progress): keyof typeof outcomeRoles {
   const { outcome, activity, seconds, isDamaged } = progress;
   if (isDamaged) return "unhealthy";
   if (activity) return "interrupted";

@@ -2,6 +2,7 @@
 
 import type {
   CompletedChange,
+  ComponentUpgrade,
   Failure,
   ProgressEvent,
   ProgressPhase,
@@ -17,6 +18,8 @@ export interface Activity {
   /** When the phase began. */
   readonly since: number;
   readonly waitingFor?: Wait;
+  /** The parts of a Kubernetes upgrade that have begun. The last one is under way. */
+  readonly components?: readonly ComponentUpgrade[];
 }
 
 /** The progress of one node, or of the work on the whole cluster. */
@@ -144,6 +147,8 @@ function applyToProgress<T extends Progress>(
       return { ...idle, activity: { phase: event.phase, since: event.at } };
     case "waiting":
       return withWait(progress, event.wait, event.at);
+    case "component":
+      return withComponent(progress, event.component);
     case "adopted":
       return outcome === "unchanged" ? { ...progress, outcome: "adopted" } : progress;
     case "changed":
@@ -174,6 +179,12 @@ function applyToProgress<T extends Progress>(
         failure: event.failure,
       };
   }
+}
+
+function withComponent<T extends Progress>(progress: T, component: ComponentUpgrade): T {
+  const { activity } = progress;
+  const components = [...(activity?.components ?? []), component];
+  return { ...progress, activity: activity && { ...activity, components } };
 }
 
 /** Returns what a node, a release or the cluster waits for. */

@@ -1,45 +1,57 @@
 /** Wraps the output of `phoebe` and Pulumi's "Diagnostics" for a terminal of 100 columns. */
+import wrapAnsi from "wrap-ansi";
+import { markedCommand, withoutMarks } from "../../util/style.ts";
 
 /** Returns the width of a line, which is less in a narrow terminal. Pulumi indents by four columns. */
 export const maxColumns = () => Math.min(96, process.stdout.columns || Infinity);
 
-const upOrOverride =
-  /(PHOEBE_ALLOW=\S+ )?(pulumi|phoebe) up( --stack \S+)?|phoebe:allow: \[.*?\]|^See \S+/g;
+/**
+ * What looks like something to copy, within text that cannot have marks, such as an error's message.
+ * A wrong guess only moves a line break.
+ */
+const unmarkedCommands = [
+  /PHOEBE_ALLOW=\S+ (?=pulumi|phoebe)|(pulumi|phoebe) up( --stack \S+)?/,
+  /phoebe:allow: \[[^[\]]*\]|--erase-data \S+( \\)?|\{.{0,500}\}/,
+  // Any other command is taken to reach to the end of its clause.
+  /(?<=^|[Rr]un |with |: |\()(phoebe|pulumi|kubectl|talosctl|helm|sops|git|npm)(?<!^phoebe) .*?(?=[.,;)] |$)/,
+];
 
-/** A command within a sentence, which is taken to reach to the end of its clause. */
-const inlineCommand =
-  /(?<=^ +|[Rr]un |with |: |\()((phoebe|pulumi)(?! up)|kubectl|talosctl|helm|sops|git|npm) .*?(?=[.,;)] |$)/;
-const inlinePatch = /\{.*\}/;
-const toCopy = new RegExp(
-  `${upOrOverride.source}|${inlineCommand.source}|${inlinePatch.source}`,
+/** A list's marker, or another word that is too short for a line of its own. */
+const shortFirstWord = /^\S{1,3} /;
+
+const unbreakable = new RegExp(
+  [markedCommand, ...unmarkedCommands, shortFirstWord].map(({ source }) => source).join("|"),
   "g",
 );
+const noBreakSpace = "\u00a0";
 
 /**
- * Breaks a line between words.
+ * Breaks a line between words, but never within a command. A list item continues below its text.
  *
- * @param commands - Matches what has to stay on one line, so that it can be copied.
- * @param indent - What each further line begins with.
+ * @param indent - The least number of spaces before each further line of any other text.
  */
-export function wrap(
-  line: string,
-  commands = upOrOverride,
-  indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ",
-): string[] {
-  const isToCopy = line.startsWith("     ");
-  if (line.length <= maxColumns() || isToCopy) return [line];
-  const unbreakable = line.replace(commands, ({ length }) => "_".repeat(length));
-  const lastFitting = unbreakable.lastIndexOf(" ", maxColumns());
-  const end = lastFitting > indent.length ? lastFitting : unbreakable.indexOf(" ", maxColumns());
-  if (end < 0) return [line];
-  return [line.slice(0, end), ...wrap(indent + line.slice(end).trimStart(), commands, indent)];
+export function wrap(line: string, indent = 2): string[] {
+  const columns = maxColumns();
+  if (withoutMarks(line).length <= columns) return [line];
+  const text = line.trimStart();
+  const margin = line.length - text.length;
+  const marker = /^(-|\d\.) /.exec(withoutMarks(text))?.[0];
+  const hanging = marker ? margin + marker.length : Math.max(margin, indent);
+  const fill = (words: string, spaces: number) => wrapAnsi(words, columns - spaces).split("\n");
+
+  const joined = text.replace(unbreakable, (words) => words.replaceAll(" ", noBreakSpace));
+  // wrap-ansi has one width for all lines, so the lines after the first are filled again.
+  const [first = "", ...rest] = fill(joined, margin);
+  return [first, ...(rest.length > 0 ? fill(rest.join(" "), hanging) : [])].map(
+    (row, index) => " ".repeat(index > 0 ? hanging : margin) + row.replaceAll(noBreakSpace, " "),
+  );
 }
 
 /** Wraps a plan or a status. The rest of a row is indented further than the details below a row. */
 export const wrapRows = (text: string) =>
   text
     .split("\n")
-    .flatMap((line) => wrap(line, toCopy, "    "))
+    .flatMap((line) => wrap(line, 4))
     .join("\n");
 
 /** Wraps a message, and leaves room for the label that Pulumi puts before it. */
@@ -47,7 +59,7 @@ export function wrapMessage(label: "warning: " | "error: ", text: string): strin
   // With a placeholder, the label's colon cannot be mistaken for the start of a command.
   const lines = `${"_".repeat(label.length)}${text}`.split("\n");
   return lines
-    .flatMap((line) => wrap(line, toCopy))
+    .flatMap((line) => wrap(line))
     .join("\n")
     .slice(label.length);
 }

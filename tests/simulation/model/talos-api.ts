@@ -548,7 +548,10 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 
   /** Simulates `talosctl upgrade-k8s` as several requests, so that a test can kill it partway. */
-  async upgradeKubernetes(address: string, { from, to, repositories, signal }: KubernetesUpgrade) {
+  async upgradeKubernetes(
+    address: string,
+    { from, to, repositories, signal, onProgress }: KubernetesUpgrade,
+  ) {
     const { cluster } = this;
     await this.#changeAt("upgradeKubernetes", address, () => {
       this.process.trace(`  ${JSON.stringify({ from, to, repositories })}`);
@@ -558,7 +561,9 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
       this.#oracle.onKubernetesUpgrade(this.process, to);
     });
 
+    onProgress(`updating "kube-apiserver" to version "${to.slice(1)}"`);
     for (const { machine } of cluster.members) {
+      onProgress(`> "${machine.address}": starting update`);
       const patch = () =>
         machine.apply(
           patchConfig(machine.active as MachineConfig, controlPlaneImages(to)),

@@ -357,7 +357,7 @@ describe("the order of a run", () => {
     expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1", "drain c2"]);
     const text = await previewText(sim);
     expect(text.match(/^c\d(?=.*: reboots)/gm)).toEqual(["c2", "c3"]);
-    expect(text).toMatch(/^c1 +has the declared Talos/m);
+    expect(text).toMatch(/^c1 +already upgraded/m);
   });
 
   test("a Kubernetes upgrade killed before it updated kube-proxy is finished", async () => {

@@ -1,6 +1,10 @@
 /** What the operator reads before, during and after a run. */
 import { describe, expect, test } from "vitest";
+import { formatPlan } from "../../../lib/rollout/format/plan.ts";
+import { howBlocked } from "../../../lib/rollout/model/plan.ts";
+import { formatEnding } from "../../../lib/rollout/progress/ending.ts";
 import { formatRows } from "../../../lib/rollout/progress/rows.ts";
+import { plainStyle, type Style, screenStyle, withoutMarks } from "../../../lib/util/style.ts";
 import { Simulation } from "../simulation.ts";
 import { recordUp } from "../support/record-up.ts";
 import { otherSchematic } from "../support/stack.ts";
@@ -32,9 +36,30 @@ describe("the live rows", () => {
 
   test("name the workload that a wait is for, and only later the time limit", async () => {
     const waits = (await recordRows(await beforeHalt())).filter((rows) => rows.includes("driver"));
-    expect(waits[0]).toMatch(/c2 +checking.*\n +waiting for the cluster.*DaemonSet apps\/driver/);
+    expect(waits[0]).toMatch(/c1 +degraded.*\n +waiting for the cluster.*DaemonSet apps\/driver/);
     expect(waits[0]).not.toContain("stops waiting");
     expect(waits.at(-1)).toContain("if nothing changes, phoebe stops waiting in 1m");
+  });
+
+  test("do not count the node that has broken a workload as done, nor the next as begun", async () => {
+    const rows = (await recordRows(await beforeHalt())).find((each) => each.includes("driver"));
+    expect(rows).toMatch(/0 of 4 nodes done.*c2 +pending\n +c3/s);
+  });
+
+  test("show the wait below the last node, if that one has broken a workload", async () => {
+    const sim = await beforeUpgrade();
+    sim.cluster.workloads.add("DaemonSet", "driver").failsOn = ({ hostname, image }) =>
+      hostname === "w1" && image.talosVersion === "v1.14.2";
+    sim.wait(600);
+    expect((await recordRows(sim)).join("\n")).toMatch(/w1 +degraded.*\n +waiting .*apps\/driver/);
+  });
+
+  test("show the node and the component of a Kubernetes upgrade", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expect((await recordRows(sim)).join("\n")).toMatch(
+      /c1 +in progress .*kube-apiserver done\n +c2 +upgrading .*kube-apiserver\n +c3 +pending/,
+    );
   });
 
   test("of a large cluster fit on the screen", async () => {
@@ -44,7 +69,47 @@ describe("the live rows", () => {
   });
 });
 
+describe("the screen's style", () => {
+  test("adds only colors and blank lines", async () => {
+    const sim = await beforeHalt();
+    const plan = await sim.preview();
+    const { history } = await recordUp(sim);
+    const screenIn = (style: Style) => [
+      ...formatPlan(plan, style),
+      ...history.flatMap((run) => [
+        ...formatRows(run, run.at, style),
+        ...formatEnding(run, run.at, style),
+      ]),
+    ];
+    expect(screenIn(screenStyle).map(withoutMarks).filter(Boolean)).toEqual(screenIn(plainStyle));
+  });
+
+  test("sets a halt and its commands apart", async () => {
+    const run = (await recordUp(await beforeHalt())).history.at(-1) ?? expect.unreachable();
+    const text = formatEnding(run, run.at, screenStyle).join("\n");
+    const verdict = "The rollout is halted, because c1 became unhealthy during it:";
+    expect(text).toContain(`\n\n${screenStyle.danger(verdict)}`);
+    expect(text).toContain(screenStyle.command("PHOEBE_ALLOW=downgrade/v1.14.2 pulumi up"));
+  });
+});
+
 describe("the plan", () => {
+  test("is wholly blocked if a way back lacks its override", async () => {
+    const sim = await beforeHalt();
+    await sim.up();
+    sim.stack.talosVersion = "v1.14.1";
+    expect(howBlocked(await sim.preview())).toBe("wholly");
+    expect(howBlocked(await sim.preview({ allow: ["downgrade/v1.14.2"] }))).toBeUndefined();
+  });
+
+  test("is only partly blocked if another node has work", async () => {
+    const sim = await beforeHalt();
+    const { work } = await sim.preview();
+    await sim.up();
+    sim.stack.talosVersion = "v1.14.1";
+    expect(howBlocked({ ...(await sim.preview()), work })).toBe("partly");
+  });
+
   test("of a halted rollout says so first", async () => {
     const sim = await beforeHalt();
     await sim.up();

@@ -1,3 +1,4 @@
+import { PassThrough } from "node:stream";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { promptForConsent } from "../../../cli/consent.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
@@ -15,7 +16,9 @@ vi.mock("@clack/prompts", () => ({
 function fakeStreams({ isTTY }: { isTTY: boolean }) {
   const write = vi.fn();
   vi.spyOn(process, "stdin", "get").mockReturnValue({ isTTY } as never);
-  vi.spyOn(process, "stderr", "get").mockReturnValue({ isTTY, write } as never);
+  vi.spyOn(process, "stderr", "get").mockReturnValue(
+    Object.assign(new PassThrough(), { isTTY, getColorDepth: () => 1, write }) as never,
+  );
   return write;
 }
 

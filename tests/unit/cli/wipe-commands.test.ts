@@ -1,6 +1,7 @@
 /** What `phoebe reset` and `phoebe restore` pass to their operations, which are replaced here. */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { findClusterInState } from "../../../cli/cluster-state.ts";
 import { reset } from "../../../cli/reset.ts";
@@ -37,7 +38,9 @@ beforeEach(() => {
   vi.mocked(openSelectedStack).mockResolvedValue({ clusterName: "home", backupDir } as never);
   vi.mocked(findClusterInState).mockResolvedValue({ dependents: [], forget });
   vi.spyOn(console, "log").mockReturnValue();
-  vi.spyOn(process, "stderr", "get").mockReturnValue({ isTTY: false, write: vi.fn() } as never);
+  vi.spyOn(process, "stderr", "get").mockReturnValue(
+    Object.assign(new PassThrough(), { isTTY: false, write: vi.fn() }) as never,
+  );
 });
 
 afterEach(() => {

@@ -150,7 +150,7 @@ describe("a change", () => {
   /** Formats a change for a stack whose only known secret is "from-vault". */
   const show = (path: string, before: unknown, after: unknown) =>
     showChanges([{ path: path.split("."), before, after }])
-      .flatMap(formatChange)
+      .flatMap((change) => formatChange(change))
       .join("\n");
 
   test.each([
