@@ -5,6 +5,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
+import { stripVTControlCharacters } from "node:util";
 import { execa, execaSync } from "execa";
 import { type Frame, renderTerminal, terminalSize } from "./terminal-svg.ts";
 
@@ -30,9 +31,9 @@ async function recordUntil(end: RegExp, seconds: number): Promise<void> {
   const withoutTimes = (lines: readonly string[] = []) => lines.join().replace(/\d+[ms]/g, "");
   for (;;) {
     await setTimeout(1000);
-    const screen = (await tmux("capture-pane", "-p")).stdout.trimEnd();
+    const screen = (await tmux("capture-pane", "-p", "-e")).stdout.trimEnd();
     const lines = screen.split("\n");
-    if (end.test(screen)) {
+    if (end.test(stripVTControlCharacters(screen).trimEnd())) {
       console.log(screen);
       frames.push({ lines, seconds });
       return;
