@@ -10,6 +10,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { readExternalFile } from "../../lib/util/reader.ts";
 import { abbreviate } from "../../lib/util/strings.ts";
+import { screenStyle as style } from "../../lib/util/style.ts";
 import { resourceNameOf } from "./changes.ts";
 
 /**
@@ -60,5 +61,8 @@ export function describePendingOperations(state: string): string[] {
     ? "If that includes a resource of your own, check that it will not be created twice. " +
       `To clear this warning, run: ${commandLine("refresh")} --clear-pending-creates`
     : "If it was killed, the next update continues that work.";
-  return [`warning: Another run has not finished its work on ${names}. ${advice}`];
+  return [
+    ...style.gap,
+    `${style.warning("Warning:")} Another run has not finished its work on ${names}. ${advice}`,
+  ];
 }
