@@ -307,7 +307,12 @@ func sendArchive(
 	})
 	_, writeErr := files.Write(content)
 
-	if err := errors.Join(err, writeErr, files.Close(), compressed.Close()); err != nil {
+	// Talos does not finish a kubeconfig's archive, which therefore has no padding.
+	if name != "kubeconfig" {
+		err = errors.Join(err, files.Close())
+	}
+
+	if err := errors.Join(err, writeErr, compressed.Close()); err != nil {
 		return err
 	}
 

@@ -159,9 +159,9 @@ export class TalosMethods {
   async kubeconfig(address: string): Promise<Credentials> {
     const archive = bytesIn(await this.#channel.call(address, machine.kubeconfig, {}));
     return decode(address, "kubeconfig", () => {
-      // This is a tar archive of one file: a header, the text, and zeros.
+      // This is a tar archive of one file: a header, the text, and padding, which Talos omits.
       const tar = gunzipSync(archive, { maxOutputLength: maxAnswerBytes });
-      return readKubeconfig(tar.toString("utf8", tarHeaderBytes, tar.indexOf(0, tarHeaderBytes)));
+      return readKubeconfig(tar.toString("utf8", tarHeaderBytes).replaceAll("\0", ""));
     });
   }
 }

@@ -217,14 +217,14 @@ test("a node tells its architecture", async () => {
 });
 
 describe("a kubeconfig", () => {
-  function serveArchive(text: string): void {
-    const tar = Buffer.concat([Buffer.alloc(512), Buffer.from(text), Buffer.alloc(1024)]);
+  function serveArchive(text: string, padding = 0): void {
+    const tar = Buffer.concat([Buffer.alloc(512), Buffer.from(text), Buffer.alloc(padding)]);
     serve({ responses: [{ bytes: gzipSync(tar).toString("base64") }] });
   }
 
-  test("is taken out of its archive", async () => {
+  test.each([0, 1024])("is taken out of an archive with %i bytes of padding", async (padding) => {
     const credentials = { ca: "a", crt: "b", key: "c" };
-    serveArchive(kubeconfigFor("home", "https://home", credentials));
+    serveArchive(kubeconfigFor("home", "https://home", credentials), padding);
     expect(await talos.api.kubeconfig(c1)).toMatchObject(credentials);
   });
 
