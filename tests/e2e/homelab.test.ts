@@ -2,7 +2,7 @@
  * The stack `homelab`: three control plane nodes of two architectures behind a virtual IP. It comes
  * up as it is committed, and then goes through everything that needs an etcd with a quorum.
  */
-import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { cpSync, globSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parse, stringify } from "yaml";
@@ -33,7 +33,10 @@ test("homelab comes up without a leak, is restored, and gains and loses a node",
     const text = await lab.command();
     expect(text).toMatch(/^Summary: 3 of 3 nodes /m);
     expect(text).not.toContain("command:local:Command");
-    return text;
+    // The screen leaves out most of what the steps log.
+    const logs = globSync(".phoebe/logs/*.log", { cwd: lab.folder });
+    expect(logs).not.toEqual([]);
+    return text + logs.map((file) => lab.read(file)).join("");
   });
   await lab.writeCredentials();
   await step("the cluster is as declared", () => expectAsDeclared(lab));
