@@ -51,7 +51,6 @@ export async function readClusterHealth(
   const joined = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
   const controlPlane = joined.filter(isControlPlane);
 
-  // Read all nodes concurrently, so that the Talos client can combine their requests in one call.
   const readNode = async (node: NodeRef) =>
     (await readConfirmedHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) }))
       .conditions;

@@ -36,7 +36,7 @@ import type { NodeInKubernetes } from "./read-node.ts";
 import { readConfirmedHealth } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
-/** How many nodes are queried at a time. */
+/** How many nodes' details are read at a time. */
 const concurrency = 8;
 const readinessTimeoutMs = 2000;
 
