@@ -152,7 +152,7 @@ func (t *runningTalos) open(name string) (*os.File, error) {
 
 		rest, ok := strings.CutPrefix(path.Clean("/"+name)+"/", "/var/")
 		if !ok {
-			return nil, status.Errorf(codes.NotFound, "lstat %s: no such file or directory", name)
+			return nil, status.Errorf(codes.Unknown, "lstat %s: no such file or directory", name)
 		}
 
 		var file *os.File
@@ -162,7 +162,7 @@ func (t *runningTalos) open(name string) (*os.File, error) {
 	}
 
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, status.Errorf(codes.NotFound, "lstat %s: no such file or directory", name)
+		return nil, status.Errorf(codes.Unknown, "lstat %s: no such file or directory", name)
 	}
 
 	return nil, err

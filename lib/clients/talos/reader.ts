@@ -239,8 +239,11 @@ export class TalosReader {
 
   async listFiles(address: string, path: string) {
     return this.api.listFiles(address, path).catch((error) => {
-      // Talos has no status code for a missing path.
-      if (hasStatus(error, Code.Unknown) && /\blstat .*: no such file/.test(error.reason))
+      // Talos 1.14 reports a missing path as Unknown, so the text has to decide.
+      if (
+        hasStatus(error, Code.Unknown, Code.NotFound) &&
+        /\blstat .*: no such file/.test(error.reason)
+      )
         return undefined;
       throw error;
     });

@@ -127,6 +127,14 @@ describe("a directory", () => {
     await expect(talos.listFiles(c1, "/var")).rejects.toMatchObject({ kind: "unavailable" });
   });
 
+  test.each([Code.Unknown, Code.NotFound])(
+    "is absent if Talos says so with the status %i",
+    async (code) => {
+      serve({ code, error: `lstat /opt: ${missing}` });
+      expect(await talos.listFiles(c1, "/opt")).toBeUndefined();
+    },
+  );
+
   test("has entries with whole names, whose special permissions do not change their types", async () => {
     const setuid = 2 ** 23;
     serve(
