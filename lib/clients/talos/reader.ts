@@ -350,18 +350,17 @@ export class TalosReader {
         this.addresses(address, "maintenance"),
         specs<{ secureBoot?: boolean }>("securitystate"),
         specs<{ platform?: string }>("platformmetadata"),
-        specs<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
+        this.maintenanceApi.get<ExtensionSpec>(address, "extensions"),
         specs<{ sizeMiB?: number }>("memorymodules"),
         specs<{ version?: string }>("version"),
       ]);
-    const schematic = extensions.find(({ metadata }) => metadata.name === "schematic");
     return {
       links,
       addresses,
       secureBoot: security?.secureBoot ?? false,
       talosVersion: version?.version ?? "",
       platform: metadata?.platform ?? "",
-      schematic: schematic?.metadata.extraInfo ?? "",
+      schematic: schematicTextIn(extensions) ?? "",
       memoryMebibytes: memory.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0),
     };
   }

@@ -465,7 +465,7 @@ async function readDetails(
 }
 
 /** Describes a machine that answers, but is not up. A shutdown can hang, as on a busy volume. */
-function inStage(stage: string | undefined): ObservedNode {
+function inStage(stage: string): ObservedNode {
   const isShuttingDown = stage === "rebooting" || stage === "shutting down";
   const hint = isShuttingDown ? "; if it hangs in its shutdown, power-cycle it" : "";
   return {

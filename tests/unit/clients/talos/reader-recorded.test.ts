@@ -96,7 +96,7 @@ describe.each([
     expect(await talos[method](c1)).toEqual(expected);
   });
 
-  test("a listing tells files, links and directories apart", async () => {
+  test("a listing distinguishes files, links and directories", async () => {
     serve(controlPlane);
     expect(await talos.listFiles(c1, "/var/lib/etcd")).toMatchObject([
       { name: "member", type: "directory" },
