@@ -28,16 +28,26 @@ const route = (host: string) => (host === absent ? undefined : loopback);
 
 afterEach(() => void vi.unstubAllEnvs());
 
-/** Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. */
-async function startNode() {
+/**
+ * Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. One
+ * certificate is the server's, the client's and the CA's.
+ */
+async function startNode(issuer = "O=cluster") {
   const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
   const names = [ipv4, ipv6, loopback, "127.0.0.1"].map((value) => ({
     type: "ip" as const,
     value,
   }));
-  const certificate = await x509.X509CertificateGenerator.createSelfSigned(
-    { keys, signingAlgorithm, extensions: [new x509.SubjectAlternativeNameExtension(names)] },
+  const certificate = await x509.X509CertificateGenerator.create(
+    {
+      subject: "O=cluster",
+      issuer,
+      publicKey: keys.publicKey,
+      signingKey: keys.privateKey,
+      signingAlgorithm,
+      extensions: [new x509.SubjectAlternativeNameExtension(names)],
+    },
     webcrypto as never,
   );
   const cert = certificate.toString("pem");
@@ -134,4 +144,10 @@ test.each([
   const script = `import { httpFetch } from "${packageScript("lib/clients/net/http.ts")}";
     console.log(await (await httpFetch("${url}")).text());`;
   expect((await execa(process.execPath, ["--eval", script], { env })).stdout).toBe("anonymous");
+});
+
+test("a cluster's CA is trusted even if another CA has issued it", async () => {
+  const credentials = await startNode("O=company");
+  expect(await new Talos(credentials).probe(loopback)).toBe("trusted");
+  await expect(new Kubernetes(loopback, credentials).get("/readyz")).resolves.toBeDefined();
 });
