@@ -1,19 +1,22 @@
 /**
- * Keeps text from a cluster on one line.
+ * Keeps text from a cluster on one line, and without colors.
  *
- * Tenants and kubelets write much of what phoebe quotes. With a line break, they could forge a line
- * of phoebe's output, such as advice to run a command. The output filter cannot tell whose line
- * break it sees, so the clients remove line breaks from the answers that they read.
+ * Tenants and kubelets write much of what phoebe quotes. With a line break or a color, they could
+ * forge phoebe's output, such as advice to run a command. The output filter cannot tell whose line
+ * break or color it sees, so the clients remove both from the answers that they read.
  */
 
-const lineBreak = /[\n\v\f\r\x85\u2028\u2029]/;
-const whitespace = /[\s\x85]+/g;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: A color is an escape sequence.
+const formatting = /[\n\v\f\r\x85\u2028\u2029]|\x1b\[[\d;]*m/g;
 
-/** Replaces each run of whitespace, including line breaks, with one space, and trims the text. */
-export const oneLine = (text: string) => text.replace(whitespace, " ").trim();
+// A color leaves a space behind, so that the text around it cannot form another escape sequence.
+const flatten = (text: string) => text.replace(formatting, " ").replace(/\s+/g, " ");
+
+/** Replaces each run of whitespace, line breaks and colors with one space, and trims the text. */
+export const oneLine = (text: string) => flatten(text).trim();
 
 /**
- * Puts each string and key of parsed JSON on one line. Those without a line break are unchanged.
+ * Applies `oneLine` to each string and key of parsed JSON that has a line break or a color.
  * Of a container's termination message, which is often the end of its log, the last line is kept.
  *
  * @param data - It is modified in place, and returned.
@@ -28,19 +31,19 @@ export function removeLineBreaks<T>(data: T, keptField?: string): T {
     for (const key of Object.keys(fields)) {
       const value = fields[key];
       if (typeof value === "object" && value !== null) queue.push([key, value]);
-      else if (hasLineBreak(value) && key !== keptField) fields[key] = joinLines(value, name);
+      else if (isFormatted(value) && key !== keptField) fields[key] = joinLines(value, name);
 
-      if (!lineBreak.test(key)) continue;
+      if (!isFormatted(key)) continue;
       // The key is not trimmed, so that it cannot replace a field that phoebe reads.
-      fields[key.replace(whitespace, " ")] = fields[key];
+      fields[flatten(key)] = fields[key];
       delete fields[key];
     }
   }
   return root.data;
 }
 
-const hasLineBreak = (value: unknown): value is string =>
-  typeof value === "string" && lineBreak.test(value);
+const isFormatted = (value: unknown): value is string =>
+  typeof value === "string" && value.search(formatting) >= 0;
 
 /** @param parent - The name of the field whose object holds the text. */
 const joinLines = (text: string, parent: string) =>

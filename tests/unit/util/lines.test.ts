@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { removeLineBreaks } from "../../../lib/util/lines.ts";
 
-test.each(["\n", "\r", "\r\n\t", "\v", "\f", "\x85", "\u2028", "\u2029"])(
+test.each(["\n", "\r", "\r\n\t", "\v", "\f", "\x85", "\u2028", "\u2029", "\x1b[1m\x1b[36m"])(
   "%j becomes a space in strings and in keys",
   (lineBreak) => {
     const text = `a${lineBreak}b`;
@@ -10,6 +10,10 @@ test.each(["\n", "\r", "\r\n\t", "\v", "\f", "\x85", "\u2028", "\u2029"])(
     });
   },
 );
+
+test("removing a color does not form another one", () => {
+  expect(removeLineBreaks("\x1b[\x1b[0m36mrun this")).not.toContain("\x1b[36m");
+});
 
 test("a string without a line break keeps its whitespace", () => {
   expect(removeLineBreaks([" a \t b "])).toEqual([" a \t b "]);
