@@ -260,7 +260,7 @@ describe("a halt", () => {
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
     expect(await previewText(sim)).toMatch(
-      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nYou can go back/,
+      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nYou can go back.*\n.* each run fails/,
     );
   });
 
