@@ -56,10 +56,11 @@ export function describePendingOperations(state: string): string[] {
     JSON.parse(state).deployment?.pending_operations ?? [];
   if (pending.length === 0) return [];
   const names = abbreviate(pending.map(({ resource }) => resourceNameOf(resource.urn)));
+  const clear = `${commandLine("refresh")} --clear-pending-creates`;
   // An update clears all pending operations except those that create a resource.
   const advice = pending.some(({ type }) => type === "creating")
     ? "If that includes a resource of your own, check that it will not be created twice. " +
-      `To clear this warning, run: ${commandLine("refresh")} --clear-pending-creates`
+      `To end this warning, run ${style.command(clear)}, and choose "clear".`
     : "If it was killed, the next update continues that work.";
   return [
     ...style.gap,

@@ -51,9 +51,11 @@ export function withPulumiAdvice(message: string): string {
   // Without a stack file, the name is more likely a typo.
   if (stack && stackFiles(projectRoot).has(basename(stack))) {
     return (
-      `Pulumi's backend has no state for the stack ${stack}. If you keep that state elsewhere, ` +
-      "log in there.\nTo start a new state, into which the next run adopts a running cluster, " +
-      `run: pulumi stack select --create ${stack}`
+      `Pulumi's backend has no state for the stack ${stack}.\n` +
+      "If you keep that state elsewhere, log in there.\n" +
+      "To start a new state, into which the next run adopts a running cluster, run:\n" +
+      // Pulumi refuses a name without --stack if PULUMI_OPTION_STACK is set.
+      `  pulumi stack select --create --stack ${stack}`
     );
   }
   if (!message.includes("incorrect passphrase")) return message;

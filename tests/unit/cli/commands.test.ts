@@ -112,8 +112,8 @@ test("init wraps hardware descriptions at 100 columns, without losing a word", (
 });
 
 test.each([
-  ["up", "home", "pulumi stack select --create home"],
-  ["preview", "home", "pulumi stack select --create home"],
+  ["up", "home", "pulumi stack select --create --stack home"],
+  ["preview", "home", "pulumi stack select --create --stack home"],
   ["up", "hmoe", "no stack named 'hmoe' found"],
 ])("%s without a state for the stack %s says: %s", async (command, stack, message) => {
   const pulumi = `echo "error: no stack named '${stack}' found" >&2; exit 255`;
