@@ -9,6 +9,7 @@ import {
   worseThan,
 } from "../../../../lib/rollout/health/faults.ts";
 import type { Condition, Subject } from "../../../../lib/rollout/model/conditions.ts";
+import { describeRemediesInline } from "../../../../lib/rollout/stop/stop-text.ts";
 import { faultOf, faultsWith, nodeFault, outcomesOf, withStatus } from "./conditions.ts";
 
 const ups = nodeFault("w1", "ServiceRunning", "ext-ups");
@@ -75,6 +76,11 @@ test("an allowed fault is accepted only up to the allowed size", () => {
 test("the advice allows no more faults than an error lists", () => {
   const faults = Array.from({ length: 21 }, (_, i) => nodeFault(`w${i}`, "Stable", "kubelet"));
   expect(allowFaults(faults, [])[0]?.names).toEqual(faults.slice(0, 20).map(nameOfFault));
+});
+
+test("two faults of one service are advised as one override", () => {
+  const advice = allowFaults([ups, nodeFault("w1", "Stable", "ext-ups")], []);
+  expect(describeRemediesInline(advice)).toContain("use this override once");
 });
 
 test("only extensions and Talos controllers may wait for the config that follows an upgrade", () => {
