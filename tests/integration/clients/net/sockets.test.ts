@@ -28,34 +28,57 @@ const route = (host: string) => (host === absent ? undefined : loopback);
 
 afterEach(() => void vi.unstubAllEnvs());
 
-/**
- * Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. One
- * certificate is the server's, the client's and the CA's.
- */
-async function startNode(issuer = "O=cluster") {
+interface Identity {
+  readonly certificate: x509.X509Certificate;
+  readonly privateKey: webcrypto.CryptoKey;
+}
+
+/** Creates a certificate and its key. Without an issuer, it is self-signed. */
+async function issue(
+  subject: string,
+  extension: x509.Extension,
+  issuer?: Identity,
+): Promise<Identity> {
   const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
+  const certificate = await x509.X509CertificateGenerator.create(
+    {
+      subject,
+      issuer: issuer?.certificate.subject ?? subject,
+      publicKey: keys.publicKey,
+      signingKey: (issuer ?? keys).privateKey,
+      signingAlgorithm,
+      extensions: [extension],
+    },
+    webcrypto as never,
+  );
+  return { certificate, privateKey: keys.privateKey };
+}
+
+const createCa = (subject: string, issuer?: Identity) =>
+  issue(subject, new x509.BasicConstraintsExtension(true), issuer);
+
+const pemOf = ({ certificate }: Identity) => certificate.toString("pem");
+
+/**
+ * Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. The server
+ * and the client share one certificate.
+ *
+ * @param root - The CA that issues the cluster's CA, which is otherwise self-signed.
+ */
+async function startNode(root?: Identity) {
   const names = [ipv4, ipv6, loopback, "127.0.0.1"].map((value) => ({
     type: "ip" as const,
     value,
   }));
-  const certificate = await x509.X509CertificateGenerator.create(
-    {
-      subject: "O=cluster",
-      issuer,
-      publicKey: keys.publicKey,
-      signingKey: keys.privateKey,
-      signingAlgorithm,
-      extensions: [new x509.SubjectAlternativeNameExtension(names)],
-    },
-    webcrypto as never,
-  );
-  const cert = certificate.toString("pem");
-  const key = String(KeyObject.from(keys.privateKey).export({ format: "pem", type: "pkcs8" }));
+  const ca = await createCa("O=cluster", root);
+  const node = await issue("CN=node", new x509.SubjectAlternativeNameExtension(names), ca);
+  const cert = pemOf(node);
+  const key = String(KeyObject.from(node.privateKey).export({ format: "pem", type: "pkcs8" }));
   const tls = {
     key,
     cert,
-    ca: cert,
+    ca: (root ? [ca, root] : [ca]).map(pemOf),
     requestCert: true,
     rejectUnauthorized: false,
     ALPNProtocols: ["h2", "http/1.1"],
@@ -66,7 +89,7 @@ async function startNode(issuer = "O=cluster") {
     );
     await listen(server, loopback, port);
   }
-  return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
+  return { ca: btoa(pemOf(ca)), crt: btoa(cert), key: btoa(key) };
 }
 
 describe.each([
@@ -147,7 +170,15 @@ test.each([
 });
 
 test("a cluster's CA is trusted even if another CA has issued it", async () => {
-  const credentials = await startNode("O=company");
+  const credentials = await startNode(await createCa("O=company"));
   expect(await new Talos(credentials).probe(loopback)).toBe("trusted");
-  await expect(new Kubernetes(loopback, credentials).get("/readyz")).resolves.toBeDefined();
+  expect(await new Kubernetes(loopback, credentials).get("/readyz")).toBe("ok");
+});
+
+test("another cluster is not trusted, although its CA has the same issuer", async () => {
+  const root = await createCa("O=company");
+  const ca = btoa(pemOf(await createCa("O=cluster", root)));
+  const credentials = { ...(await startNode(root)), ca };
+  expect(await new Talos(credentials).probe(loopback)).toBe("untrusted");
+  await expect(new Kubernetes(loopback, credentials).get("/readyz")).rejects.toThrow("certificate");
 });
