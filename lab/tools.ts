@@ -164,8 +164,9 @@ export function kubernetesVersions(): string[] {
  * official `kubernetes` plugin. It reports the version of its SDK, whatever its source's version is.
  */
 export function goPlugin(plugin: "command" | "kubernetes"): Tool {
-  const name = `${plugin}-plugin`;
-  const module = `tools/${name}`;
+  // The executable has the official name, by which `phoebe up` finds what a killed Pulumi has left.
+  const name = `pulumi-resource-${plugin}`;
+  const module = `tools/${plugin}-plugin`;
   const sdk = createRequire(import.meta.url)(`@pulumi/${plugin}/package.json`).pulumi.version;
   return {
     name,

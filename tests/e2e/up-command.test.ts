@@ -156,8 +156,6 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
     process.kill(Number(/process (\d+)/.exec(refusal.all)?.[1]), "SIGKILL");
     endWait();
     await run;
-    // phoebe ends only the plugins that have their official names.
-    for (const { pid } of findLabProcesses(lab, "command-plugin")) process.kill(pid, "SIGKILL");
     await lab.run("pulumi", "cancel", "--yes");
     declare({});
     const text = await lab.run("phoebe", "up", "--yes");
