@@ -33,6 +33,10 @@ export async function killUpAt(lab: Lab, pattern: RegExp): Promise<void> {
       message: "orphaned processes",
     })
     .toEqual([]);
+  // Pulumi's plugins check only every five minutes that their engine is alive. Some may have just
+  // exited, so `kill` may fail.
+  const plugins = findLabProcesses(lab, "/pulumi-resource-").map(({ pid }) => String(pid));
+  if (plugins.length > 0) await lab.spawn("sh", ["-c", `kill ${plugins.join(" ")}`]);
   await lab.run("pulumi", "cancel", "--yes");
 }
 
@@ -51,11 +55,12 @@ export function listProcesses(): { pid: number; command: string }[] {
  * @param substring - What their command line must contain.
  */
 export function findLabProcesses(lab: Lab, substring = "") {
+  // One lab's name may be the beginning of another's.
+  const mentionsFolder = (text: string) =>
+    text.includes(`${lab.folder}/`) || text.includes(`${lab.folder} `);
   return listProcesses()
     .filter(({ command }) => command.includes(substring))
-    .filter(({ pid, command }) =>
-      `${command} ${readProcFile(pid, "environ")}`.includes(lab.folder),
-    );
+    .filter(({ pid, command }) => mentionsFolder(`${command} ${readProcFile(pid, "environ")}`));
 }
 
 function readProcFile(pid: number, file: string): string {
