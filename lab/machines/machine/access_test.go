@@ -1,7 +1,9 @@
 package machine_test
 
 import (
+	"crypto/tls"
 	"testing"
+	"time"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/stretchr/testify/require"
@@ -20,4 +22,26 @@ func TestUnknownResourceTypeIsRefused(t *testing.T) {
 	_, err := dialInsecure(t, address).COSI.List(t.Context(), kind)
 	require.Equal(t, codes.PermissionDenied, status.Code(err))
 	require.ErrorContains(t, err, `resource type "Unknowns.talos.dev" is not supported`)
+}
+
+func TestCertificateIsValidForAClientWhoseClockLags(t *testing.T) {
+	t.Parallel()
+
+	const address = "127.201.0.188"
+
+	addMachine(t, newLab(t, t.TempDir()).machines, address)
+
+	var connection *tls.Conn
+
+	require.Eventually(t, func() bool {
+		settings := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}
+		connection, _ = tls.Dial("tcp", address+":50000", settings)
+
+		return connection != nil
+	}, waitTimeout, pollInterval)
+
+	defer connection.Close()
+
+	certificate := connection.ConnectionState().PeerCertificates[0]
+	require.Less(t, certificate.NotBefore, time.Now().Add(-10*time.Second))
 }

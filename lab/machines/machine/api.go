@@ -182,6 +182,9 @@ func (t *runningTalos) serverTLS(
 
 	pair, err := x509.NewKeyPair(ca,
 		x509.CommonName(t.Name), x509.DNSNames(dnsNames), x509.IPAddresses(ips),
+		// A real node has had its certificate for a while. OpenSSL reads a clock that lags by some
+		// milliseconds, so it would sometimes find one that starts now "not yet valid".
+		x509.NotBefore(time.Now().Add(-time.Minute)),
 		x509.NotAfter(time.Now().Add(24*time.Hour)),
 		x509.KeyUsage(stdx509.KeyUsageDigitalSignature),
 		x509.ExtKeyUsage([]stdx509.ExtKeyUsage{stdx509.ExtKeyUsageServerAuth}),
