@@ -48,6 +48,7 @@ async function issue(
       publicKey: keys.publicKey,
       signingKey: (issuer ?? keys).privateKey,
       signingAlgorithm,
+      notBefore: new Date(Date.now() - 60_000), // OpenSSL's clock lags by some milliseconds
       extensions: [extension],
     },
     webcrypto as never,
