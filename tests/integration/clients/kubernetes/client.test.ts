@@ -28,8 +28,9 @@ async function serve(
   const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const extensions = [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: address }])];
+  const notBefore = new Date(Date.now() - 60_000); // OpenSSL's clock lags by some milliseconds
   const certificate = await x509.X509CertificateGenerator.createSelfSigned(
-    { keys: pair, signingAlgorithm: algorithm, extensions },
+    { keys: pair, signingAlgorithm: algorithm, extensions, notBefore },
     webcrypto as never,
   );
   const key = KeyObject.from(pair.privateKey).export({ format: "pem", type: "pkcs8" });
