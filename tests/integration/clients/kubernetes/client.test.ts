@@ -1,12 +1,10 @@
-import "reflect-metadata"; // the x509 library needs this to be loaded first
-import { KeyObject, webcrypto } from "node:crypto";
 import { once } from "node:events";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
-import * as x509 from "@peculiar/x509";
 import { expect, onTestFinished, test } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { ClusterClock } from "../../../../lib/clients/kubernetes/cluster-clock.ts";
+import { createServerCertificate } from "../../../certificates.ts";
 
 test("a request to an API server that never answers times out", async () => {
   const server = createServer(() => {}).listen(6443, "127.77.0.1");
@@ -25,29 +23,18 @@ async function serve(
   answers: Record<string, [number, string]>,
   clock?: ClusterClock,
 ) {
-  const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-  const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
-  const extensions = [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: address }])];
-  const notBefore = new Date(Date.now() - 60_000); // OpenSSL's clock lags by some milliseconds
-  const certificate = await x509.X509CertificateGenerator.createSelfSigned(
-    { keys: pair, signingAlgorithm: algorithm, extensions, notBefore },
-    webcrypto as never,
-  );
-  const key = KeyObject.from(pair.privateKey).export({ format: "pem", type: "pkcs8" });
-  const server = createHttpsServer(
-    { key, cert: certificate.toString("pem") },
-    ({ url = "" }, response) => {
-      const [status, text] = answers[url] ?? [404, "{}"];
-      if (status === 429) answers[url] = [200, "warm"];
-      response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
-    },
-  ).listen(6443, address);
+  const { cert, key } = await createServerCertificate([address]);
+  const server = createHttpsServer({ key, cert }, ({ url = "" }, response) => {
+    const [status, text] = answers[url] ?? [404, "{}"];
+    if (status === 429) answers[url] = [200, "warm"];
+    response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
+  }).listen(6443, address);
   onTestFinished(() => void server.close());
   await once(server, "listening");
   return new Kubernetes(
     address,
     {
-      ca: Buffer.from(certificate.toString("pem")).toString("base64"),
+      ca: Buffer.from(cert).toString("base64"),
       crt: "",
       key: "",
     },

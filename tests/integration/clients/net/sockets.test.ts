@@ -1,10 +1,7 @@
-import "reflect-metadata"; // the x509 library needs this to be loaded first
-import { KeyObject, webcrypto } from "node:crypto";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import * as x509 from "@peculiar/x509";
 import { execa } from "execa";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
@@ -12,6 +9,7 @@ import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { canConnect } from "../../../../lib/clients/net/sockets.ts";
 import { Talos } from "../../../../lib/clients/talos/client.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
+import { createCa, createServerCertificate, type Identity, pemOf } from "../../../certificates.ts";
 import { project } from "../../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
 import {
@@ -28,39 +26,6 @@ const route = (host: string) => (host === absent ? undefined : loopback);
 
 afterEach(() => void vi.unstubAllEnvs());
 
-interface Identity {
-  readonly certificate: x509.X509Certificate;
-  readonly privateKey: webcrypto.CryptoKey;
-}
-
-/** Creates a certificate and its key. Without an issuer, it is self-signed. */
-async function issue(
-  subject: string,
-  extension: x509.Extension,
-  issuer?: Identity,
-): Promise<Identity> {
-  const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
-  const certificate = await x509.X509CertificateGenerator.create(
-    {
-      subject,
-      issuer: issuer?.certificate.subject ?? subject,
-      publicKey: keys.publicKey,
-      signingKey: (issuer ?? keys).privateKey,
-      signingAlgorithm,
-      notBefore: new Date(Date.now() - 60_000), // OpenSSL's clock lags by some milliseconds
-      extensions: [extension],
-    },
-    webcrypto as never,
-  );
-  return { certificate, privateKey: keys.privateKey };
-}
-
-const createCa = (subject: string, issuer?: Identity) =>
-  issue(subject, new x509.BasicConstraintsExtension(true), issuer);
-
-const pemOf = ({ certificate }: Identity) => certificate.toString("pem");
-
 /**
  * Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. The server
  * and the client share one certificate.
@@ -68,14 +33,8 @@ const pemOf = ({ certificate }: Identity) => certificate.toString("pem");
  * @param root - The CA that issues the cluster's CA, which is otherwise self-signed.
  */
 async function startNode(root?: Identity) {
-  const names = [ipv4, ipv6, loopback, "127.0.0.1"].map((value) => ({
-    type: "ip" as const,
-    value,
-  }));
   const ca = await createCa("O=cluster", root);
-  const node = await issue("CN=node", new x509.SubjectAlternativeNameExtension(names), ca);
-  const cert = pemOf(node);
-  const key = String(KeyObject.from(node.privateKey).export({ format: "pem", type: "pkcs8" }));
+  const { cert, key } = await createServerCertificate([ipv4, ipv6, loopback, "127.0.0.1"], ca);
   const tls = {
     key,
     cert,
