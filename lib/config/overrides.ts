@@ -57,6 +57,9 @@ const permanentChecks = [...checks].flatMap(([name, { override }]) =>
   override?.scope === "permanent" ? name : [],
 );
 
+/** The override for an edit that breaks the traffic between nodes until all of them have it. */
+export const whileNodesDiffer = "network/while-nodes-differ";
+
 /** Every kind of name. */
 export const overrideKinds: readonly OverrideKind[] = [
   {
@@ -123,6 +126,16 @@ export const overrideKinds: readonly OverrideKind[] = [
     allows:
       "Lets the run continue although etcd or a Kubernetes component has become unhealthy on " +
       "this node. phoebe still checks etcd before it reboots a control plane node",
+    mayBePermanent: false,
+  },
+  {
+    form: whileNodesDiffer,
+    example: whileNodesDiffer,
+    pattern: matching("while-nodes-differ"),
+    choices: ["while-nodes-differ"],
+    allows:
+      "Lets an edit reach all nodes although it breaks the traffic between them on the way, as a " +
+      "new tunnel port does. The traffic still has to work after the last node",
     mayBePermanent: false,
   },
   {

@@ -35,6 +35,16 @@ export interface ChangeTarget {
   readonly isNewCluster?: boolean;
   /** Undefined outside a rollout: in a new cluster, and during a restore. */
   readonly batch: Batch | undefined;
+  /** Present in the `repair` step, which may postpone the verdict on the node. */
+  readonly otherRepairs?: OtherRepairs;
+}
+
+/** The hostnames of the other nodes that the `repair` step has not finished. */
+export interface OtherRepairs {
+  /** The nodes that the run has yet to revert or fix. */
+  readonly next: readonly string[];
+  /** The nodes whose verdict is postponed. */
+  readonly postponed: readonly string[];
 }
 
 /** Determines a configured node's situation from an observation. */

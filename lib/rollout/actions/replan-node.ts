@@ -16,6 +16,7 @@ import { type Observed, type ObservedNode, observe } from "../observe/observe.ts
 import { findOutdatedKubernetes } from "../observe/running.ts";
 import { type NodePlan, planNode, type Task } from "../plan/node.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
+import type { OtherRepairs } from "./change-target.ts";
 
 /** The work of one step on one node. */
 export interface NodeStep {
@@ -25,6 +26,8 @@ export interface NodeStep {
   readonly approval: NodeApproval | undefined;
   /** The node's generation when this step last succeeded. */
   readonly recordedGeneration?: number;
+  /** Present if the verdict on the node may be postponed. */
+  readonly otherRepairs?: OtherRepairs;
 }
 
 /** One observation of a node, and the tasks in its plan that belong to this step. */

@@ -15,6 +15,7 @@ import {
 import type { RecordedChange } from "../model/baseline.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
+import { cutOffOf } from "./between-nodes.ts";
 import { describeFault } from "./facts.ts";
 import { firstAdviceFor, placesOf, type Regression } from "./regressions.ts";
 
@@ -54,6 +55,7 @@ export function haltSituationOf(
     code: "halted",
     nodes: [...damaged].map((hostname) => ({ hostname })),
     facts: regressions.map(describeFault),
+    cutOff: cutOffOf(regressions),
     changed,
   };
 }

@@ -32,6 +32,7 @@
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
  * - A workload belongs to a release that the rollout has changed.
  * - A changed node, or its part of the control plane, has a fault.
+ * - An unchanged node is cut off, which a changed node may have done (between-nodes.ts).
  * - Storage or etcd as a whole has a fault, and no unchanged node has broken or stopped answering.
  *   Such a node would explain the fault, as would failed copies that are all on unchanged nodes.
  *
@@ -43,6 +44,7 @@
 import {
   awaitsConfig,
   type Baseline,
+  changedNodesIn,
   failingIn,
   hasUpgraded,
   isReverted,
@@ -57,6 +59,7 @@ import {
   isEssential,
   missingNode,
 } from "../model/conditions.ts";
+import { mayComeFromOtherNode } from "./between-nodes.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 import { withFlappingPods } from "./flapping.ts";
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
@@ -168,17 +171,18 @@ function findNewFaults(
     ...lost.map(missingNode),
     ...worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared)),
   ];
-  const touched = [...changedNodes(baseline), ...health.unverified];
-  const isOnUnchanged = ({ subject }: Condition) => {
+  const touched = [...changedNodesIn(baseline), ...health.unverified];
+  const isUnrelated = ({ subject }: Condition) => {
     const hostname = hostnameIn(subject);
-    return hostname !== undefined && !touched.includes(hostname);
+    if (hostname === undefined || touched.includes(hostname)) return false;
+    return !mayComeFromOtherNode(faults.filter((each) => hostnameIn(each.subject) === hostname));
   };
-  const isUnchangedDown = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
+  const isUnchangedDown = faults.some((fault) => isUnrelated(fault) && isEssential(fault));
   return faults.map((fault) => {
     // Going back would not return a Service's pod to the node that announces its address. If no
     // Service answers, this computer may have moved to another network.
     const hasOtherCause = hostnameIn(fault.subject)
-      ? isOnUnchanged(fault)
+      ? isUnrelated(fault)
       : isUnchangedDown || fault.reason === "LocalPolicy" || fault.reason === "NoneAnswers";
     return { ...fault, firstAdvice: hasOtherCause ? "find the cause" : "go back" };
   });
@@ -213,7 +217,7 @@ function findRegressedWorkloads(
 
 /** Whether one of a workload's pods is unavailable on a node that the rollout has changed. */
 export const failsOnChangedNode = (baseline: Baseline, { pods }: Workload) =>
-  pods.some((pod) => !isAvailable(pod) && isOn(changedNodes(baseline), pod));
+  pods.some((pod) => !isAvailable(pod) && isOn(changedNodesIn(baseline), pod));
 
 /** The states of a pod that is Ready, but has crashed recently. */
 export const flakyStates = ["restarted", "recovered"] as const;
@@ -271,7 +275,7 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
   const newlyDown = down.filter(
     ({ id, hostname }) => hostname !== undefined && !failing.includes(id),
   );
-  const changed = changedNodes(baseline);
+  const changed = changedNodesIn(baseline);
   // Do not blame the rollout for a new revision or for a failed pull. A bad update of the workload
   // may reach a rebooted node first, and a pod that has moved there may hit a registry's rate
   // limit.
@@ -310,7 +314,7 @@ export function findDamage(
   options: { readonly allow: readonly string[]; readonly startSeconds: number },
 ): Damage[] {
   const failing = health.faults.filter(isEssential).map(({ subject }) => hostnameIn(subject));
-  const changed = changedNodes(baseline).filter(
+  const changed = changedNodesIn(baseline).filter(
     (hostname) => ![...health.unverified, ...failing].includes(hostname),
   );
   const isOverdue = ({ startingSince = Infinity }: WorkloadPod) =>
@@ -356,7 +360,7 @@ export const findWorkloadFaults = ({
 /** Computes the state of each workload, taking into account which nodes the rollout has changed. */
 export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const compared = comparedNodes(baseline, health);
-  const scope = { compared, changed: changedNodes(baseline), now: health.readAt };
+  const scope = { compared, changed: changedNodesIn(baseline), now: health.readAt };
   // Look for vanished and flapping pods only after upgrades. A new config may remove a node's label
   // on purpose, and a kubelet that restarts resets the readiness of its pods.
   const upgraded = compared.filter((node) => hasUpgraded(baseline, node));
@@ -401,11 +405,9 @@ function withVanishedPods(
  * rollout has changed it, because it need not be healthy before the `ready` step.
  */
 function comparedNodes(baseline: Baseline, { joined }: ClusterHealth): string[] {
-  const known = [...baseline.joined, ...changedNodes(baseline)];
+  const known = [...baseline.joined, ...changedNodesIn(baseline)];
   return joined.filter((hostname) => known.includes(hostname));
 }
-
-const changedNodes = ({ changes }: Baseline) => changes.map(({ hostname }) => hostname);
 
 const isOn = (hostnames: readonly string[], { hostname }: WorkloadPod) =>
   hostname !== undefined && hostnames.includes(hostname);

@@ -128,16 +128,21 @@ export type ConditionType =
   | StorageConditionType
   | "CheckPassed";
 
+const probeTypes = [
+  "PodStarts",
+  "ImagePulls",
+  "KubeletAnswers",
+  "PodReachable",
+  "NamesResolve",
+  "EgressWorks",
+  "TimeServerAnswers",
+  "EndpointAnswers",
+] as const;
 /** The conditions that a probe tests. Each needs a row in the table of probes/probes.ts. */
-export type ProbeType =
-  | "PodStarts"
-  | "ImagePulls"
-  | "KubeletAnswers"
-  | "PodReachable"
-  | "NamesResolve"
-  | "EgressWorks"
-  | "TimeServerAnswers"
-  | "EndpointAnswers";
+export type ProbeType = (typeof probeTypes)[number];
+
+/** Whether a condition is the result of a probe. */
+export const isProbe = ({ type }: Condition) => probeTypes.some((each) => each === type);
 
 /**
  * One fact about health, as plain data. Its subject and type identify it.

@@ -9,7 +9,6 @@ import {
   isRevert,
   isStillHalted,
   mayHaveBroken,
-  type NodeTrouble,
   type ProposedChange,
   replacedValuesOf,
 } from "../health/halt.ts";
@@ -18,17 +17,12 @@ import { baselineFor } from "../health/take-baseline.ts";
 import { type Baseline, isHaltStanding } from "../model/baseline.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
-import { imageIdOf, isUnverified } from "../model/node-state.ts";
+import { imageIdOf } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
-import {
-  baselineIn,
-  isObservedBroken,
-  mayHaveJoined,
-  nodeObjectOf,
-  type Observed,
-} from "../observe/observe.ts";
+import { baselineIn, mayHaveJoined, type Observed } from "../observe/observe.ts";
 import type { NodeChanged } from "../stop/stop.ts";
 import type { Changes } from "./changes.ts";
+import { observedTroubleOf } from "./faults.ts";
 import type { PlannedNode } from "./node.ts";
 import { allowedNamesOf, type PlanSources } from "./sources.ts";
 
@@ -77,7 +71,9 @@ export function findHeldBack(
 ): NodeChanged[] {
   const ofNodes = changes.unpaused.flatMap((each) =>
     proposedChangesOf(each, observed).filter(
-      (change) => classifyChange(baseline, change, troubleOf(each, observed)).type === "held back",
+      (change) =>
+        classifyChange(baseline, change, observedTroubleOf(each.node, observed)).type ===
+        "held back",
     ),
   );
   const ofKubernetes = proposedUpgradesOf(changes).filter(
@@ -97,12 +93,6 @@ export function findHiddenDamage({ paused }: Changes, observed: Observed): Findi
     "the rollout has reached this node, but a paused node is not checked. If your edit has " +
     "broken it, this run can break the next node too";
   return hostnames.length > 0 ? [aboutNodes(hostnames, warning(message))] : [];
-}
-
-function troubleOf({ node }: PlannedNode, observed: Observed): NodeTrouble | undefined {
-  if (isUnverified(nodeObjectOf(observed, node))) return "unverified";
-  const machine = observed.nodes.get(node.hostname);
-  return machine?.state === "configured" && isObservedBroken(machine) ? "broken" : undefined;
 }
 
 /** Describes the control plane's change to another Kubernetes version, if one is planned. */

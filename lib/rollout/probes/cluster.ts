@@ -1,6 +1,6 @@
 /**
- * Runs the probes on all nodes: once before a rollout, and after each change that can break every
- * node at once, such as a Kubernetes upgrade or a change of Cilium.
+ * Runs the probes on all nodes: before a rollout, after its last node, and after each change that can
+ * break every node at once, such as a Kubernetes upgrade or a change of Cilium.
  */
 
 import pMap from "p-map";
@@ -15,6 +15,7 @@ import {
   type ConditionType,
   condition,
   isFailing,
+  isProbe,
   unansweredBy,
   unmet,
 } from "../model/conditions.ts";
@@ -169,10 +170,7 @@ export function lastFailedProbesIn({ probes = {}, regressions }: Baseline): Cond
 
 /** Whether a condition is a probe's clear failure, for which nothing outside the cluster accounts. */
 export const isFailedProbe = (fault: Condition) =>
-  allProbes.includes(fault.type) &&
-  fault.status === "False" &&
-  !isOverdue(fault) &&
-  !mayClearByItself(fault);
+  isProbe(fault) && fault.status === "False" && !isOverdue(fault) && !mayClearByItself(fault);
 
 /**
  * Tests the network of nodes for which there is no baseline. A failure is only a warning, because

@@ -3,6 +3,8 @@
  * remedy-text.ts puts into words.
  */
 
+import { whileNodesDiffer } from "../../config/overrides.ts";
+
 /** A key of the stack file that holds a version. */
 type VersionKey = "talosVersion" | "kubernetesVersion";
 
@@ -69,7 +71,7 @@ export type Remedy =
   | ({ readonly action: "bring-back" } & OfNodes)
   | ({ readonly action: "check-boot-order" } & OfNodes)
   | ({ readonly action: "uncordon" } & OfNodes)
-  | ({ readonly action: "edit-on-node" } & OfNodes)
+  | ({ readonly action: "edit-on-node"; readonly editedOn?: string } & OfNodes)
   /** Correct the files. With `because`, this comes before going back. */
   | { readonly action: "fix"; readonly duringHalt?: FixScope; readonly because?: FixReason }
   | { readonly action: "edit"; readonly instruction: string }
@@ -178,7 +180,9 @@ export const isBypass = ({ action }: Remedy) => action === "allow" || action ===
 /** Sorts remedies from the safest to the riskiest, and merges those that say the same. */
 export function orderRemedies(remedies: readonly Remedy[]): Remedy[] {
   const keyOf = (remedy: Remedy) => {
-    if (remedy.action === "allow") return `allow in ${remedy.in}`;
+    // The override for nodes that differ is an alternative to the others.
+    if (remedy.action === "allow" && !remedy.names.includes(whileNodesDiffer))
+      return `allow in ${remedy.in}`;
     return ["wait", "fix", "go-back", "bring-back", "give-up", "pause"].includes(remedy.action)
       ? remedy.action
       : JSON.stringify(remedy);

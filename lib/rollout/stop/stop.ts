@@ -51,6 +51,15 @@ export interface Stop {
   readonly mayClear?: boolean;
   /** Whether a storage system holds a node back (gates/storage-budgets.ts). */
   readonly isRefusedByStorage?: boolean;
+  /**
+   * Set if the cause may be on another node than the fault. With `traffic`, the nodes themselves
+   * work, and only the probes between them fail.
+   */
+  readonly cutOff?: "node" | "traffic";
+  /** The hostnames of the other nodes whose change may be the cause. */
+  readonly possibleCauses?: readonly string[];
+  /** Set if the run was undoing the rollout. `blockedAt` is the node whose undo a gate has stopped. */
+  readonly undoing?: { readonly blockedAt?: string };
   /** What the rollout has changed, also in earlier runs. */
   readonly changed?: readonly NodeChanged[];
   /** The hostnames of the nodes whose fault or absence the rollout may have caused. */
@@ -81,7 +90,12 @@ export function remediesOf(stop: Stop): Remedy[] {
 }
 
 /** Extends a remedy, or drops one that would do harm, after what the rollout has changed. */
-function adaptToRollout(remedy: Remedy, { suspects = [], changed = [] }: Stop): Remedy[] {
+function adaptToRollout(remedy: Remedy, stop: Stop): Remedy[] {
+  const { suspects = [], changed = [], undoing: { blockedAt } = {} } = stop;
+  // The files are already correct, but that node still has the edit.
+  if (blockedAt && remedy.action === "fix" && !remedy.duringHalt) return [];
+  if (blockedAt && remedy.action === "edit-on-node") return [{ ...remedy, editedOn: blockedAt }];
+
   // A node that is silent since its upgrade still has its previous system.
   const wasUpgraded = (hostname: string) =>
     changed.findLast((each) => each.hostname === hostname)?.kind === "upgrade";

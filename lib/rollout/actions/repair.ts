@@ -1,0 +1,77 @@
+/** The `repair` step: the repairs, reverts and fixes that precede all other changes of nodes. */
+
+import { haltingOnDamage } from "../gates/record-halt.ts";
+import type { Context } from "../model/context.ts";
+import { hostnamesOf } from "../model/declared.ts";
+import { trackNode } from "../model/events.ts";
+import type { ApprovedStep } from "../model/step.ts";
+import type { OtherRepairs } from "./change-target.ts";
+import { installOnly, reconcileNode } from "./reconcile-node.ts";
+import type { NodeStep } from "./replan-node.ts";
+import { verifyUnchanged } from "./run-task.ts";
+
+/**
+ * Repairs the nodes one at a time, in the order of the plan. A node whose verdict is postponed
+ * (health/postpone.ts) is checked again after each repair that has passed, and has to pass after
+ * the last repair.
+ */
+export async function repairNodes(
+  context: Context,
+  { approval, ...input }: Extract<ApprovedStep, { kind: "repair" }>,
+): Promise<void> {
+  if (!approval) return;
+  const repairs = approval.limits.flatMap(({ hostname, impact }) => {
+    const node = input.nodes.find((declared) => declared.hostname === hostname);
+    const batch = { ...approval.batch, id: `${approval.batch.id}/${hostname}` };
+    return node ? { ...input, node, impact, approval: { ...approval, batch } } : [];
+  });
+  const scope = { peers: approval.peers, isRepair: true };
+  const track = <T>({ node }: NodeStep, work: (tracked: Context) => Promise<T>) =>
+    trackNode(context, node.hostname, (tracked) =>
+      haltingOnDamage(tracked, scope, () => work(tracked)),
+    );
+
+  // Reinstall all nodes before upgrading any. A reinstalled machine may boot an older Talos from
+  // its disk, and its upgrade would be blocked while another node is in maintenance mode.
+  const reinstalls = repairs.filter(({ impact }) => impact === "install");
+  const installed = new Set<NodeStep>();
+  const installAll = async () => {
+    for (const repair of reinstalls)
+      if (await track(repair, (tracked) => installOnly(tracked, repair))) installed.add(repair);
+  };
+
+  const postponed = new Set<NodeStep>();
+  const finish = (repair: NodeStep) => {
+    postponed.delete(repair);
+    context.report({ type: "finished", hostname: repair.node.hostname, step: "repair" });
+  };
+  const verifyPostponed = async (otherRepairs?: OtherRepairs) => {
+    for (const repair of postponed) {
+      const step = { ...repair, otherRepairs };
+      const verdict = await track(repair, (tracked) => verifyUnchanged(tracked, step, "again"));
+      if (verdict === "passed") finish(repair);
+    }
+  };
+
+  // Kubernetes goes back in a later step. Each node's own step then has the last word.
+  const downgraded = approval.downgradesKubernetes ? hostnamesOf(context.cluster.controlPlane) : [];
+  for (const [index, repair] of repairs.entries()) {
+    if (repair === reinstalls[0]) await installAll();
+    const later = repairs.slice(index + 1).filter(({ impact }) => impact !== "none");
+    const otherRepairs = {
+      next: [...later.map(({ node }) => node.hostname), ...downgraded],
+      postponed: [...postponed].map(({ node }) => node.hostname),
+    };
+    const outcome = await track(repair, (tracked) =>
+      reconcileNode(tracked, { ...repair, otherRepairs }, installed.has(repair)),
+    );
+    if (outcome === "postponed") {
+      postponed.add(repair);
+      continue;
+    }
+    finish(repair);
+    if (later.length > 0) await verifyPostponed(otherRepairs);
+  }
+  if (approval.downgradesKubernetes) postponed.forEach(finish);
+  else await verifyPostponed();
+}

@@ -1,0 +1,72 @@
+/**
+ * Recognizes the faults that can lie between two nodes. The node that shows such a fault need not be
+ * its cause: a firewall rule on one node cuts another node off from DNS, the API servers or etcd.
+ */
+
+import { whileNodesDiffer } from "../../config/overrides.ts";
+import { type Condition, type ConditionType, hostnameIn, isProbe } from "../model/conditions.ts";
+import type { Stop } from "../stop/stop.ts";
+
+const trafficProbes: readonly ConditionType[] = [
+  "PodReachable",
+  "NamesResolve",
+  "EgressWorks",
+  "KubeletAnswers",
+];
+
+/** Whether a condition is the result of a probe that sends packets from one node to another. */
+const isTrafficProbe = ({ type }: Condition) => trafficProbes.includes(type);
+
+/** Whether a condition is the result of opening a new connection to or from another node. */
+export const isConnectionTest = (fault: Condition) =>
+  isTrafficProbe(fault) || fault.type === "EtcdLinkOpen" || fault.type === "EndpointAnswers";
+
+/** Whether an etcd member does not work, although it has not crashed. */
+const lacksEtcdPeers = ({ subject, type, reason }: Condition) =>
+  subject.part === "etcd" && type !== "ComponentsStart" && reason !== "Exited";
+
+/**
+ * Leaves out the faults that only follow from another of a node's faults. Talos's controllers fail
+ * on a node that is cut off, and the control plane's pods fail without etcd. Such faults come and
+ * go, and say nothing about the cause.
+ */
+export function withoutSideEffects(faults: readonly Condition[]): readonly Condition[] {
+  const lacksEtcd = faults.some(lacksEtcdPeers);
+  const isSideEffect = (fault: Condition) =>
+    ["ControllerHealthy", "MachineRunning", "EtcdMemberHealthy"].includes(fault.type) ||
+    (isProbe(fault) && fault.status === "Unknown") ||
+    (lacksEtcd && (fault.type === "StaticPodReady" || fault.subject.part?.startsWith("kube-")));
+  const causes = faults.filter((fault) => !isSideEffect(fault));
+  return causes.length > 0 ? causes : faults;
+}
+
+/**
+ * Whether another node can be the cause of all faults of one node. That takes evidence that the
+ * node is cut off, and no fault of the node itself, such as a stopped kubelet or a missing disk.
+ */
+export function mayComeFromOtherNode(faults: readonly Condition[]): boolean {
+  const isCutOff = (fault: Condition) =>
+    fault.status === "False" &&
+    (isConnectionTest(fault) || fault.type === "NodeReady" || lacksEtcdPeers(fault));
+  // A node's name server, registry mirror or time server may run in the cluster.
+  const needsNetwork = ({ type }: Condition) =>
+    type === "ImagePulls" || type === "TimeServerAnswers";
+  const causes = withoutSideEffects(faults);
+  return causes.some(isCutOff) && causes.every((each) => isCutOff(each) || needsNetwork(each));
+}
+
+/** Returns what is cut off, if `mayComeFromOtherNode` holds for any node that has these faults. */
+export function cutOffOf(faults: readonly Condition[]): Stop["cutOff"] {
+  const byNode = Map.groupBy(faults, ({ subject }) => hostnameIn(subject));
+  if (![...byNode.values()].some(mayComeFromOtherNode)) return undefined;
+  return faults.every(isTrafficProbe) ? "traffic" : "node";
+}
+
+/**
+ * Leaves out the failed traffic probes, if the user expects them to fail while the nodes differ.
+ * The comparison after the last node does not use this function, and so requires those probes.
+ */
+export const withoutTransitional = <T extends Condition>(
+  faults: readonly T[],
+  allow: readonly string[],
+) => faults.filter((fault) => !(allow.includes(whileNodesDiffer) && isTrafficProbe(fault)));
