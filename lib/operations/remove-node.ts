@@ -9,7 +9,7 @@ import { tryTransition } from "../rollout/actions/pending-change.ts";
 import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
 import { Gates, withGates } from "../rollout/gates/gates.ts";
 import { diagnosing } from "../rollout/gates/record-halt.ts";
-import { runWatched } from "../rollout/gates/watch-waits.ts";
+import { runWatched, startWatching } from "../rollout/gates/watch-waits.ts";
 import { hostnamesIn, messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { rememberDisruption } from "../rollout/model/context.ts";
@@ -76,8 +76,10 @@ async function confirmAndRemove(context: Context, removal: Removal): Promise<voi
   await removal.askConsent(plan);
 
   if (removal.how === "lost") await assertLost(context, node);
-  else if (machine) await resetMachine(context, node, machine, removal);
-  else {
+  else if (machine) {
+    const watched = await startWatching(context, [...removal.peers, node]);
+    await resetMachine(watched, node, machine, removal);
+  } else {
     // A machine in maintenance mode has no identity, so the node may be running elsewhere.
     await waitFor(context, `${node.hostname} to stop`, () => assertUnreachable(context, node), {
       code: "node-still-running",

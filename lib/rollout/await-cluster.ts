@@ -21,6 +21,9 @@ import {
   type Expectation,
   expectationOf,
   hasJustDisrupted,
+  listWorking,
+  mayRecover,
+  workingApi,
 } from "./plan/patience.ts";
 import type { PlanSources } from "./plan/sources.ts";
 import { formatDuration } from "./progress/format.ts";
@@ -36,10 +39,12 @@ export async function awaitCluster(
   const start = clock.now();
   const briefSeconds = Math.min(briefWaitSeconds, cluster.nodeTimeoutSeconds / 10);
   let [progressAt, loggedAt, silentCount] = [0, -Infinity, 0];
+  let worked: string[] = [];
 
   for (;;) {
     const sources = await read();
-    const { silent, facts, reason, leavesApiToSteps } = judgeAnswers(context, sources);
+    worked = [...new Set([...worked, ...listWorking(sources.observed)])];
+    const { silent, facts, reason, leavesApiToSteps } = judgeAnswers(context, sources, worked);
     const elapsed = clock.now() - start;
     // Machines that are switched on together do not boot equally fast, and the API starts last.
     if (reason || silent.length < silentCount) progressAt = elapsed;
@@ -55,6 +60,7 @@ export async function awaitCluster(
         disruptedAt: memo.read()?.disruptedAt,
         silent: hostnamesOf(silent),
         lacksApi: hasWaited && sources.observed.api.state !== "ready" && !leavesApiToSteps,
+        worked,
       });
       return { ...sources, hasWaited };
     }
@@ -79,7 +85,11 @@ interface Judgement {
   readonly leavesApiToSteps?: boolean;
 }
 
-function judgeAnswers(context: ReadContext, sources: PlanSources): Judgement {
+function judgeAnswers(
+  context: ReadContext,
+  sources: PlanSources,
+  worked: readonly string[],
+): Judgement {
   const { declared, observed, symptoms } = sources;
   const { api, nodes, kubeProxy } = observed;
   const silent = declared.nodes.filter(({ hostname, paused }) => {
@@ -102,7 +112,8 @@ function judgeAnswers(context: ReadContext, sources: PlanSources): Judgement {
 
   const reasonFor = (awaited: readonly NodeSpec[]) =>
     awaited.flatMap((node) => {
-      const expected = expectationOf(node, observed, symptoms) ?? presume(context, sources, node);
+      const expected =
+        expectationOf(node, observed, symptoms) ?? presume(context, sources, node, worked);
       return expected ? `${node.hostname} ${expected}` : [];
     })[0];
   if (api.state === "ready") return { silent, facts, reason: reasonFor(silent) };
@@ -118,21 +129,24 @@ function judgeAnswers(context: ReadContext, sources: PlanSources): Judgement {
 
 /**
  * Finds a reason to wait for a node in what is known without the cluster: this computer's memo and
- * snapshots, and what the preview has read from Pulumi's state.
+ * snapshots, what has worked in this wait, and what the preview has read from Pulumi's state.
  */
 function presume(
   context: ReadContext,
   { observed, confirmed, snapshot }: PlanSources,
-  { hostname }: NodeSpec,
+  node: NodeSpec,
+  worked: readonly string[],
 ): Expectation | undefined {
+  if (mayRecover(node, observed, worked)) return "has worked earlier in this run";
   if (observed.api.state === "ready") return undefined;
+  if (isControlPlane(node) && worked.includes(workingApi)) return "has worked earlier in this run";
   if (hasJustDisrupted(context)) return "may have an unfinished change";
   const preview = confirmed.at(-1);
   const hasExisted = snapshot !== "none" || [...observed.nodes.values()].some(mayHaveJoined);
   const isNew = preview ? preview.bootstraps : !hasExisted;
   if (isNew) return "may be a new machine";
   // A fresh checkout, as in CI, cannot know whether an earlier run has begun the planned work.
-  const disrupts = exceeds(preview?.nodes[hostname] ?? "none", "live");
+  const disrupts = exceeds(preview?.nodes[node.hostname] ?? "none", "live");
   return disrupts && !context.memo.read() ? "may have an unfinished change" : undefined;
 }
 

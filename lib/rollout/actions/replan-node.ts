@@ -6,6 +6,7 @@
 import { RetryableError } from "../../util/errors.ts";
 import { describeAction, describeFinding } from "../format/plan.ts";
 import { absenceStopOf } from "../gates/absent-nodes.ts";
+import { rememberWorking } from "../gates/watch-waits.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
 import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model/finding.ts";
@@ -75,6 +76,7 @@ function awaitAnswer(context: Context, step: NodeStep) {
     nameOf(step.node),
     async () => {
       const observed = await observe(context, [step.node, ...peers]);
+      rememberWorking(context, observed);
       observedNode = observed.nodes.get(hostname);
       if (observedNode?.state === "unreachable") {
         if (observedNode.movedTo)

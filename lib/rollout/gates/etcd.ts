@@ -2,7 +2,8 @@
 
 import { retryUnlessMet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
-import type { NodeRef } from "../model/declared.ts";
+import { hostnamesOf, type NodeRef } from "../model/declared.ts";
+import { explainNodes } from "../observe/causes.ts";
 import {
   checkMembers,
   isMemberOf,
@@ -11,8 +12,8 @@ import {
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import { baselineIn, observe } from "../observe/observe.ts";
-import { readEtcdSymptoms } from "../observe/symptoms.ts";
+import { baselineIn, type Observed, observe } from "../observe/observe.ts";
+import { exitedStates, membersIn, readEtcdSymptoms } from "../observe/symptoms.ts";
 import { findEtcdOutage, findStoppedMembers } from "../plan/etcd-faults.ts";
 import { StopError } from "../stop/error.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
@@ -88,16 +89,58 @@ async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boo
   return failures.some(({ component }) => component === "etcd" || component === "boot");
 }
 
-/** Adds the diagnosis of the control plane to a stop that the control plane may have caused. */
-export async function withEtcdDiagnosis(context: ReadContext, stop: Stop): Promise<Stop> {
-  const topics = ["unreachable", "unhealthy", "api", "etcd", "peers", "regression"];
-  if (stop.code !== "blocked" && !topics.includes(kindOf(stop).topic ?? "")) return stop;
-  const observed = await observe(context, context.cluster.controlPlane);
+/**
+ * Reads what `phoebe status` would say about etcd, both for a wait and for its last error. For a wait,
+ * the facts also quote the errors of the members that have exited, and of the nodes that block a gate.
+ */
+export async function readDiagnosis(
+  context: ReadContext,
+  observed: Observed,
+  stop: Stop,
+  peers: readonly NodeRef[],
+) {
   const etcd = await readEtcdSymptoms(context, observed);
   const outage = findEtcdOutage(etcd, findSnapshotToAdvise(context));
   const findings = outage ? [outage] : findStoppedMembers(etcd, baselineIn(observed));
-  const facts = findings.map(({ message }) => message);
-  const remedies = findings.flatMap((finding) => finding.remedies);
+  const exited = hostnamesOf(membersIn(etcd, ...exitedStates));
+  const isGate = stop.code === "peer-down" || stop.code === "etcd-member-unhealthy";
+  const failing = isGate ? [...exited, ...hostnamesOf(stop.nodes ?? [])] : exited;
+  const quoted = withControlPlane(context, peers).filter(
+    ({ hostname }) =>
+      failing.includes(hostname) && observed.nodes.get(hostname)?.state !== "unreachable",
+  );
+  const errors = stop.waited ? await explainNodes(context, quoted) : [];
+  return {
+    etcd,
+    outage,
+    exited,
+    diagnosed: [...exited, ...hostnamesOf(membersIn(etcd, "awaits time"))],
+    facts: [...findings.map(({ message }) => message), ...errors],
+    remedies: findings.flatMap((finding) => finding.remedies),
+  };
+}
+
+/** Returns the whole control plane, including its paused nodes, and the rest of `nodes`. */
+export const withControlPlane = ({ cluster }: ReadContext, nodes: readonly NodeRef[]) => [
+  ...cluster.controlPlane,
+  ...nodes.filter(({ hostname }) => !hostnamesOf(cluster.controlPlane).includes(hostname)),
+];
+
+/** Adds the diagnosis of the control plane to a stop that the control plane may have caused. */
+export async function withEtcdDiagnosis(
+  context: ReadContext,
+  peers: readonly NodeRef[],
+  stop: Stop,
+): Promise<Stop> {
+  const topics = ["unreachable", "unhealthy", "api", "etcd", "peers", "regression"];
+  if (stop.code !== "blocked" && !topics.includes(kindOf(stop).topic ?? "")) return stop;
+  const observed = await observe(context, context.cluster.controlPlane);
+  const { outage, facts, remedies, diagnosed } = await readDiagnosis(
+    context,
+    observed,
+    stop,
+    peers,
+  );
   if (outage?.check === "etcd-alarm" && stop.code === "api-unavailable")
     return { ...stop, code: "etcd-alarm", facts, remedies };
 
@@ -109,5 +152,6 @@ export async function withEtcdDiagnosis(context: ReadContext, stop: Stop): Promi
     code: lacksApi ? "api-unavailable" : stop.code,
     facts: [...facts, ...(stop.facts ?? [])],
     remedies: [...own, ...remedies],
+    diagnosed,
   };
 }

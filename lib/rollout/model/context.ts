@@ -41,6 +41,13 @@ export interface Memo {
   readonly silent?: readonly string[];
   /** Whether this run's plan has waited in vain for the Kubernetes API. */
   readonly lacksApi?: boolean;
+  /** What this run has seen working, as `listWorking` returns it. */
+  readonly worked?: readonly string[];
+}
+
+/** Whether a wait goes on, and the diagnosis to show meanwhile. */
+export interface WaitVerdict extends Pick<Stop, "facts" | "remedies"> {
+  readonly goesOn: boolean;
 }
 
 /** Keeps the memo of one cluster. Its methods never throw. */
@@ -92,7 +99,7 @@ export interface ReadContext {
    * Called at the start of each wait that has the default timeout. The function that it returns says
    * after each failed attempt whether to go on, given the stop that would end the wait.
    */
-  readonly watchWait?: () => (stop: Stop) => Promise<boolean>;
+  readonly watchWait?: () => (stop: Stop) => Promise<WaitVerdict>;
   readonly clock: Clock;
   /**
    * The only clock to compare with a timestamp from the cluster. Read it before the request for
@@ -115,6 +122,9 @@ export interface Context extends ReadContext {
   renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
 }
 
-/** Remembers that nodes or the API may now go away for a while. Call it before the request. */
+/**
+ * Remembers that nodes or the API may now go away for a while. Call it before the request. Unlike
+ * `Memo.worked`, this also helps the rerun after a kill, and a wait for what has never worked yet.
+ */
 export const rememberDisruption = ({ memo, clock }: ReadContext) =>
-  memo.write({ silent: memo.read()?.silent, disruptedAt: clock.now() });
+  memo.write({ ...memo.read(), lacksApi: false, disruptedAt: clock.now() });

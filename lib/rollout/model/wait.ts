@@ -6,10 +6,10 @@ import { abbreviate } from "../../util/strings.ts";
 import { runbook, type StopCode } from "../stop/catalog.ts";
 import { TimeoutError } from "../stop/error.ts";
 import type { Remedy } from "../stop/remedy.ts";
-import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
+import { kindOf, type Stop, type StopNode, withRemedies } from "../stop/stop.ts";
 import { describeRemediesInline } from "../stop/stop-text.ts";
 import { type Condition, hostnameIn, hostnamesIn, UnmetError } from "./conditions.ts";
-import type { Clock, ReadContext } from "./context.ts";
+import type { Clock, ReadContext, WaitVerdict } from "./context.ts";
 import type { Wait } from "./events.ts";
 
 /** The timeout of a wait, and how to build the error if the wait times out. */
@@ -64,7 +64,7 @@ export async function waitFor<T>(
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
   const noticeFor = noticeWriter(context);
-  const isWorthWaiting = watcherOf(context, options);
+  const judge = watcherOf(context, options);
   let explanation = { at: 0, lines: [] as readonly string[] };
 
   for (;;) {
@@ -80,19 +80,20 @@ export async function waitFor<T>(
     const elapsed = Math.round(context.clock.now() - start);
     if (explain && elapsed >= Math.min(explanation.at + logIntervalSeconds, timeoutSeconds))
       explanation = { at: elapsed, lines: await explain() };
-    const cause = [...explanation.lines, result.message].join("; ");
     const waited = { what, seconds: elapsed };
     const stop = timeoutStopOf({ code, waited, facts: explanation.lines }, result, options);
-    if (!(await isWorthWaiting(stop, timeoutSeconds - elapsed)))
+    const { goesOn, facts = [], remedies = [] } = await judge(stop, timeoutSeconds - elapsed);
+    if (!goesOn)
       throw new TimeoutError({
         ...stop,
         waited: { ...waited, endedEarly: elapsed < timeoutSeconds },
       });
+    const cause = [...new Set([...facts, ...explanation.lines, result.message])].join("; ");
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
-    const notice = noticeFor(reason, () => stop);
+    const notice = noticeFor(reason, () => withRemedies(stop, remedies));
     const affected = options.affected?.();
-    const plainReason = plainReasonOf(result, elapsed);
+    const plainReason = plainReasonOf(result, elapsed, facts);
     const { topic } = kindOf({ code });
     context.report({
       type: "waiting",
@@ -113,7 +114,8 @@ export async function waitFor<T>(
 /** Returns a function that says after each failed attempt whether a wait goes on. */
 function watcherOf({ watchWait }: WaitContext, { timeoutSeconds }: WaitOptions) {
   const watch = timeoutSeconds === undefined ? watchWait?.() : undefined;
-  return (stop: Stop, secondsLeft: number) => secondsLeft > 0 && (watch?.(stop) ?? true);
+  return async (stop: Stop, secondsLeft: number): Promise<WaitVerdict> =>
+    watch && secondsLeft > 0 ? watch(stop) : { goesOn: secondsLeft > 0 };
 }
 
 /** After this time, a wait is unusual enough that the user may want to step in. */
@@ -124,9 +126,14 @@ const startSeconds = 120;
 
 /**
  * Says why a check fails, without the errors that every reboot causes. Undefined if the wait has
- * lasted so long that those errors may explain it.
+ * a diagnosis, or has lasted so long that those errors may explain it.
  */
-function plainReasonOf(error: RetryableError, elapsed: number): string | undefined {
+function plainReasonOf(
+  error: RetryableError,
+  elapsed: number,
+  diagnosis: readonly string[],
+): string | undefined {
+  if (diagnosis.length > 0) return undefined;
   if (failedAs(error, "unavailable") && !(error instanceof ApiError))
     return elapsed < longWaitSeconds ? "no answer yet" : undefined;
   if (elapsed >= startSeconds) return undefined;

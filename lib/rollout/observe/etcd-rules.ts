@@ -82,7 +82,10 @@ const dataErrors = [
 ];
 
 /** Classifies the error with which etcd has exited. Undefined if the error is of another kind. */
-export function causeOfEtcdError(error: string): "disk full" | "damaged" | undefined {
+export function causeOfEtcdError(
+  error: string,
+): "disk full" | "disk error" | "damaged" | undefined {
   if (/no space left on device|disk quota exceeded/.test(error)) return "disk full";
+  if (error.includes("input/output error")) return "disk error";
   return matchesAny(dataErrors, error) ? "damaged" : undefined;
 }

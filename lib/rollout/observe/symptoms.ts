@@ -27,6 +27,7 @@ import { type RunningNode, runningNodes } from "./running.ts";
  * - `empty`: the machine has a config, but no data of etcd.
  * - `damaged`: etcd has exited with an error about its data.
  * - `disk full`: etcd has exited, because it cannot write.
+ * - `disk error`: etcd has exited with an I/O error, which a loose cable can cause too.
  * - `failed`: etcd has given up, or keeps exiting, for any other reason.
  * - `awaits time`: Talos does not start etcd until the clock is synchronized.
  * - `leaderless`: etcd works, and waits for other members.
@@ -38,6 +39,7 @@ export type MemberState =
   | "empty"
   | "damaged"
   | "disk full"
+  | "disk error"
   | "failed"
   | "awaits time"
   | "leaderless"
@@ -71,6 +73,9 @@ export interface Symptoms extends EtcdSymptoms {
 /** Selects the members that are in one of these states. */
 export const membersIn = (etcd: EtcdSymptoms | undefined, ...states: MemberState[]) =>
   etcd?.members.filter(({ state }) => states.includes(state)) ?? [];
+
+/** The states of a member whose etcd has exited, and does not start again without a repair. */
+export const exitedStates = ["damaged", "disk full", "disk error", "failed"] as const;
 
 /** How long etcd may take to find its peers. After a power cut, real Talos has needed 65 s. */
 const etcdStartSeconds = 120;

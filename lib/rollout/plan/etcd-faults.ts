@@ -9,6 +9,7 @@ import { hostnamesOf } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import {
   type EtcdSymptoms,
+  exitedStates,
   type MemberState,
   membersIn,
   type ObservedMember,
@@ -41,6 +42,14 @@ const faults = {
     warning(`etcd cannot start on ${nodes}, where its data is damaged`, readLog(address)),
   "disk full": (nodes, address) =>
     warning(`etcd cannot start on ${nodes}, where the disk is full`, freeSpace(address)),
+  "disk error": (nodes, address) =>
+    warning(
+      `etcd cannot start on ${nodes}, where the disk reports an input/output error`,
+      repair(
+        "Check the disk and its connection, and replace the disk if it is failing. To see the " +
+          `kernel's errors, run talosctl -n ${address} dmesg.`,
+      ),
+    ),
   failed: (nodes, address) =>
     warning(`etcd cannot start on ${nodes}`, readLog(address), { action: "fix" }),
   "awaits time": (nodes, address) =>
@@ -83,7 +92,7 @@ function findMissingMembers(etcd: EtcdSymptoms, snapshot: string | undefined) {
   // Silent members may have a quorum that this computer cannot reach, and blank machines may be new
   // nodes. So a member that answers has to show that it does not work, unless no member has data
   // although there is a snapshot.
-  const stopped = membersIn(etcd, "damaged", "disk full", "failed", "awaits time");
+  const stopped = membersIn(etcd, ...exitedStates, "awaits time");
   const silent = hostnamesOf(membersIn(etcd, "silent"));
   const mayHaveQuorum = 2 * silent.length > etcd.members.length;
   const isCertain =
@@ -136,11 +145,13 @@ function findAlarm(etcd: EtcdSymptoms): Finding | undefined {
  *   replaced, because the change could then reach the next node.
  */
 export function findStoppedMembers(etcd: EtcdSymptoms, baseline: Baseline | undefined): Finding[] {
-  return membersIn(etcd, "damaged", "disk full", "awaits time").flatMap((member) => {
+  return membersIn(etcd, ...exitedStates, "awaits time").flatMap((member) => {
     const { hostname } = member;
-    const cure: Remedy[] = mayHaveBroken(baseline, hostname)
-      ? [{ action: "give-up", hostnames: [hostname] }]
-      : adviseReplacement(etcd, member);
+    const mayBeLost = member.state === "disk error" || member.state === "failed";
+    const cure: Remedy[] =
+      mayBeLost || mayHaveBroken(baseline, hostname)
+        ? [{ action: "give-up", hostnames: [hostname] }]
+        : adviseReplacement(etcd, member);
     return describeFaults([member]).map(({ message, remedies }) =>
       warning(message, ...remedies, ...cure),
     );

@@ -24,6 +24,7 @@ export const provesLoss: Record<MemberState, boolean> = {
   damaged: true,
   silent: false,
   "disk full": false,
+  "disk error": false,
   "awaits time": false,
   failed: false,
   leaderless: false,

@@ -1,7 +1,8 @@
 /**
  * Decides how long to wait for a node or for the Kubernetes API. A run waits for its full timeout only
  * if it has a reason to expect an answer: a machine that is being created, a change that may be
- * unfinished, or a node that reports that it boots. Otherwise it stops after about a minute.
+ * unfinished, a node that reports that it boots, or something that has worked earlier in the run.
+ * Otherwise it stops after about a minute.
  */
 
 import { isFailing } from "../model/conditions.ts";
@@ -9,8 +10,8 @@ import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnamesOf } from "../model/declared.ts";
 import { generationOf, isNewNode, isUnverified } from "../model/node-state.ts";
-import { nodeObjectOf, type Observed } from "../observe/observe.ts";
-import { type EtcdSymptoms, membersIn } from "../observe/symptoms.ts";
+import { isObservedBroken, nodeObjectOf, type Observed } from "../observe/observe.ts";
+import { type EtcdSymptoms, exitedStates, membersIn } from "../observe/symptoms.ts";
 
 /** How long a run waits without a reason. That outlasts lost packets and a service's restart. */
 export const briefWaitSeconds = 60;
@@ -22,7 +23,11 @@ export const briefWaitSeconds = 60;
 const apiStartSeconds = 300;
 
 /** Why a node is expected to answer, or to start working. */
-export type Expectation = "may be a new machine" | "may have an unfinished change" | "is booting";
+export type Expectation =
+  | "may be a new machine"
+  | "may have an unfinished change"
+  | "is booting"
+  | "has worked earlier in this run";
 
 /**
  * Whether this computer has disrupted the cluster so recently that a node may still be rebooting. A
@@ -31,6 +36,38 @@ export type Expectation = "may be a new machine" | "may have an unfinished chang
 export function hasJustDisrupted({ memo, clock, cluster }: ReadContext): boolean {
   const { disruptedAt = -Infinity } = memo.read() ?? {};
   return Math.abs(clock.now() - disruptedAt) < 3 * cluster.nodeTimeoutSeconds;
+}
+
+/** The entry of `listWorking` for a Kubernetes API that is ready. */
+export const workingApi = "api";
+
+/** Lists what works: the Kubernetes API, and for each node its Talos API and its essential parts. */
+export function listWorking({ api, nodes }: Observed): string[] {
+  const ofNodes = [...nodes].flatMap(([hostname, machine]) => {
+    if (machine.state !== "configured") return [];
+    const isHealthy =
+      api.state === "ready" && !api.unready?.includes(hostname) && !isObservedBroken(machine);
+    return isHealthy ? [`${hostname}/talos`, `${hostname}/health`] : `${hostname}/talos`;
+  });
+  return api.state === "ready" ? [workingApi, ...ofNodes] : ofNodes;
+}
+
+/**
+ * Whether a node lacks something that has worked earlier in this run, and shows no cause that would
+ * outlast a wait.
+ */
+export function mayRecover(
+  { hostname }: NodeRef,
+  observed: Observed,
+  worked: readonly string[],
+): boolean {
+  const machine = observed.nodes.get(hostname);
+  if (machine?.state === "unreachable")
+    return !machine.movedTo && worked.includes(`${hostname}/talos`);
+  if (machine?.state !== "configured") return false;
+  if (isFailing(machine.details?.conditions ?? [], "ComponentsStart")) return false;
+  const health = `${hostname}/health`;
+  return worked.includes(health) && !listWorking(observed).includes(health);
 }
 
 /** Returns the reason that the cluster itself gives for waiting for a node, if it gives any. */
@@ -58,7 +95,7 @@ function isBooting({ hostname }: NodeRef, { nodes }: Observed, etcd: EtcdSymptom
   if (machine?.state !== "configured" || !machine.details) return false;
   const { installation, conditions } = machine.details;
   if (installation) return true;
-  const stuck = membersIn(etcd, "damaged", "disk full", "failed", "leaderless");
+  const stuck = membersIn(etcd, ...exitedStates, "leaderless");
   if (hostnamesOf(stuck).includes(hostname) || isFailing(conditions, "ComponentsStart"))
     return false;
   if (isFailing(conditions, "MachineRunning")) return true;

@@ -169,6 +169,7 @@ const memoSchema = z.object({
   disruptedAt: z.number().optional(),
   silent: z.array(z.string()).optional(),
   lacksApi: z.boolean().optional(),
+  worked: z.array(z.string()).optional(),
 });
 
 /** Keeps a cluster's memo in a file beside its shared events. Unlike those, it outlasts the run. */

@@ -64,6 +64,8 @@ export interface Stop {
   readonly changed?: readonly NodeChanged[];
   /** The hostnames of the nodes whose fault or absence the rollout may have caused. */
   readonly suspects?: readonly string[];
+  /** The hostnames of the etcd members whose fault is known, so that no firewall is suspected. */
+  readonly diagnosed?: readonly string[];
 }
 
 /** Returns the catalog's entry for a stop, filled in with the stop's nodes and `about`. */
@@ -89,12 +91,15 @@ export function remediesOf(stop: Stop): Remedy[] {
   return orderRemedies(remedies).filter((each) => !(stop.isRefusedByStorage && isBypass(each)));
 }
 
-/** Extends a remedy, or drops one that would do harm, after what the rollout has changed. */
+/** Extends a remedy, or drops one that would do harm or cannot help, given what the stop knows. */
 function adaptToRollout(remedy: Remedy, stop: Stop): Remedy[] {
-  const { suspects = [], changed = [], undoing: { blockedAt } = {} } = stop;
-  // The files are already correct, but that node still has the edit.
+  const { suspects = [], changed = [], diagnosed = [], undoing: { blockedAt } = {} } = stop;
+  // If an undo is blocked, the files are already correct, but that node still has the edit.
   if (blockedAt && remedy.action === "fix" && !remedy.duringHalt) return [];
-  if (blockedAt && remedy.action === "edit-on-node") return [{ ...remedy, editedOn: blockedAt }];
+  if (remedy.action === "edit-on-node") {
+    const hasOtherCause = remedy.hostnames.every((each) => diagnosed.includes(each));
+    return hasOtherCause ? [] : [{ ...remedy, editedOn: blockedAt }];
+  }
 
   // A node that is silent since its upgrade still has its previous system.
   const wasUpgraded = (hostname: string) =>

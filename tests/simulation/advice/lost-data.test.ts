@@ -1,6 +1,15 @@
 /** Advice that erases needs evidence, and is the smallest cure. The oracle checks each screen too. */
 import { describe, expect, onTestFinished, test } from "vitest";
-import { provesLoss } from "../../../lib/rollout/plan/lost-data.ts";
+import type {
+  EtcdSymptoms,
+  MemberState,
+  ObservedMember,
+} from "../../../lib/rollout/observe/symptoms.ts";
+import {
+  adviseReplacement,
+  adviseRestore,
+  provesLoss,
+} from "../../../lib/rollout/plan/lost-data.ts";
 import type { Machine } from "../model/machine.ts";
 import { Simulation } from "../simulation.ts";
 import {
@@ -25,12 +34,9 @@ function stopEtcd(sim: Simulation, cause: Machine["etcdDownCause"], ...hostnames
 describe.each([
   ["silent", /connection.*power.*medium/, (sim, node) => sim.inject("powerOff", node)],
   ["disk full", /Free some space/, (sim, node) => stopEtcd(sim, "diskFull", node)],
+  ["disk error", /replace the disk/, (sim, node) => stopEtcd(sim, "diskError", node)],
   ["awaits time", /time server/, (sim, node) => stopEtcd(sim, "clock", node)],
-  [
-    "failed",
-    /already in use|etcd's log|Repair the etcd/,
-    (sim, node) => stopEtcd(sim, "other", node),
-  ],
+  ["failed", /etcd's log/, (sim, node) => stopEtcd(sim, "other", node)],
 ] satisfies [keyof typeof provesLoss, RegExp, (sim: Simulation, node: string) => unknown][])(
   "the state %s",
   (state, cure, cause) => {
@@ -61,6 +67,38 @@ describe.each([
       sim.oracle.violations.length = 0;
       await expect(sim.reboot("c1")).rejects.toThrow(/^advice:/);
     });
+  },
+);
+
+/** Builds the symptoms of the members c1, c2 and so on. */
+const etcdWith = (hasLeader: boolean, ...states: MemberState[]): EtcdSymptoms => ({
+  hasLeader,
+  members: states.map((state, index) => ({
+    hostname: `c${index + 1}`,
+    address: `192.0.2.1${index + 1}`,
+    state,
+  })),
+});
+
+test.each<[MemberState[], boolean, boolean]>([
+  [["damaged", "damaged", "leaderless"], false, true],
+  // Members that are not declared may have the quorum.
+  [["damaged", "damaged", "leaderless"], true, false],
+  [["damaged", "leaderless"], false, true],
+  [["damaged", "leaderless", "leaderless"], false, false],
+  [["damaged", "damaged", "leaderless", "silent"], false, false],
+])("the members %j, with a leader: %s, are to be restored: %s", (states, hasLeader, isAdvised) => {
+  const remedies = adviseRestore(etcdWith(hasLeader, ...states), "first.db");
+  expect(remedies.map(({ action }) => action)).toEqual(isAdvised ? ["restore"] : []);
+});
+
+test.each([true, false])(
+  "a damaged member is to be replaced only if etcd has a leader: %s",
+  (hasLeader) => {
+    const etcd = etcdWith(hasLeader, "damaged", "no fault", "no fault");
+    expect(adviseReplacement(etcd, etcd.members[0] as ObservedMember)).toHaveLength(
+      hasLeader ? 1 : 0,
+    );
   },
 );
 

@@ -169,6 +169,7 @@ describe("etcd", () => {
 test("a node that fails during the wait for etcd prevents the reboot", async () => {
   const sim = await Simulation.running({ workers: 1 });
   sim.after("drained c1", () => {
+    sim.machine("c2").etcdDownCause = "clock";
     sim.injectFor(60, "etcdDown", "c2");
     sim.later(30, () => sim.inject("powerOff", "w1"));
   });

@@ -40,6 +40,7 @@ export type MachineFault = (typeof machineFaults)[number];
 /** The causes that the fault `etcdDown` can have, and what etcd or Talos says about each. */
 export const etcdErrors = {
   damaged: "wal: crc mismatch",
+  diskError: "failed to open database: read /var/lib/etcd/member/snap/db: input/output error",
   diskFull: "failed to save Raft hard state and entries: no space left on device",
   clock: "Waiting for time sync",
   other: "listen tcp 0.0.0.0:2380: bind: address already in use",

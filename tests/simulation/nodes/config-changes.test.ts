@@ -229,7 +229,7 @@ describe("a rollback", () => {
     sim.after("reboot c1", () => sim.inject("etcdDown", "c2"));
     const run = await sim.up();
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
-    expectFailed(run, ["rollback-failed", /quorum without c1: c2/]);
+    expectFailed(run, ["rollback-failed", /quorum without c1.*: c2/]);
     expect(sim.isCordoned("c1")).toBe(true);
     expect(sim.isCordoned("c1")).toBe(true);
   });

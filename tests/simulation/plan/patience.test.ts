@@ -4,7 +4,13 @@ import { brokenReleases } from "../model/machine-config.ts";
 import { timestamp } from "../model/storage.ts";
 import { Simulation } from "../simulation.ts";
 import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
-import { converge, expectFailed, expectSuccess, rewriteTalos } from "../support/helpers.ts";
+import {
+  converge,
+  expectFailed,
+  expectSuccess,
+  rewriteTalos,
+  statusText,
+} from "../support/helpers.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 import type { RunResult } from "../support/user.ts";
 
@@ -168,4 +174,135 @@ test("the refusal for an outage names the override that the repair needs", async
   const override = `downgrade/${brokenReleases.apiServer}`;
   expect((await sim.up()).error).toContain(override);
   await expectSuccess(sim, sim.up({ allow: [override] }));
+});
+
+test("another computer waits for a silent node whose Node records an unfinished change", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+  sim.cluster.rebootSeconds = 400;
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("reboot w1", () => sim.kill());
+  await sim.up();
+  sim.wait(60);
+  sim.cluster.memos.clear();
+  expect((await converge(sim)).log[0]).toContain("because w1 may have an unfinished change");
+});
+
+const fourNodes = () => Simulation.running({ workers: 1, stack: defaultTimeouts });
+
+describe("what has worked earlier in the run is waited for:", () => {
+  function dropConnection(sim: Simulation, seconds = 200): void {
+    for (const { hostname } of sim.cluster.machines)
+      sim.injectFor(seconds, "unreachable", hostname);
+  }
+
+  test.each([3, 14, 26])("a connection that drops %i s into a live edit", async (seconds) => {
+    const sim = await fourNodes();
+    sim.stack.patch("sysctl");
+    sim.later(seconds, () => dropConnection(sim));
+    expect((await converge(sim)).log.join("\n")).toContain("no node can be reached");
+  });
+
+  test("a worker that goes silent before its live edit", async () => {
+    const sim = await fourNodes();
+    sim.stack.patch("sysctl");
+    sim.after("applyConfig c3", () => sim.injectFor(200, "unreachable", "w1"));
+    await converge(sim);
+  });
+
+  test("a kubelet that starts slowly after the virtual IP was moved", async () => {
+    const sim = await fourNodes();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.after("restartKubelet c1", () => sim.injectFor(200, "kubeletDown", "c1"));
+    expect((await converge(sim)).changes).toContain("restartKubelet c1");
+  });
+
+  test("a connection that drops before a command's first disruption", async () => {
+    const sim = await fourNodes();
+    sim.later(2, () => dropConnection(sim));
+    await expectSuccess(sim, sim.reboot("w1"));
+  });
+
+  test("a node that goes silent during its removal, although it is no longer declared", async () => {
+    const sim = await fourNodes();
+    sim.after("drain w1", () => sim.injectFor(200, "unreachable", "w1"));
+    await expectSuccess(sim, sim.removeNode("w1", "reset"));
+  });
+
+  test("a connection that drops while the plan waits for another node", async () => {
+    const sim = await fourNodes();
+    sim.inject("powerOff", "w1");
+    sim.later(20, () => dropConnection(sim));
+    sim.later(100, () => sim.cluster.setMachineFault("powerOff", sim.machine("w1"), false));
+    await converge(sim);
+  });
+
+  test("a connection that never returns, but only for one timeout", async () => {
+    const sim = await fourNodes();
+    sim.stack.patch("sysctl");
+    sim.later(14, () => cutOff(sim));
+    expect(Math.round((await sim.up()).seconds / 600)).toBe(1);
+  });
+});
+
+test("a kubelet that has not worked in this run is quoted, and waited for only briefly", async () => {
+  const sim = await fourNodes();
+  sim.inject("kubeletDown", "c3");
+  sim.wait(600);
+  const run = await sim.reboot("c1");
+  expectFailed(run, ["peer-down", "cgroup mount is read-only"]);
+  expect(run.seconds).toBeLessThan(150);
+});
+
+describe("the diagnosis of a wait", () => {
+  /** Upgrades Talos, and causes a fault during the drain of the second node. */
+  async function upgradeWith(fault: (sim: Simulation) => void) {
+    const sim = await fourNodes();
+    declareUpgrade(sim);
+    let faultAt = 0;
+    sim.after("drain c2", () => {
+      faultAt = sim.cluster.scheduler.now;
+      fault(sim);
+    });
+    const run = await sim.up();
+    return { sim, run, seconds: sim.cluster.scheduler.now - faultAt };
+  }
+
+  test.each([
+    ["diskError", "snap/db: input/output error", "replace the disk"],
+    ["diskFull", "no space left on device", "Free some space"],
+    ["damaged", "crc mismatch", "remove-node c3"],
+    ["other", "already in use", "etcd's log"],
+  ] as const)("is that of the status, and ends the wait: %s", async (cause, error, cure) => {
+    const { sim, run, seconds } = await upgradeWith((sim) => {
+      sim.machine("c3").etcdDownCause = cause;
+      sim.inject("etcdDown", "c3");
+    });
+    expect(seconds).toBeLessThan(120);
+    expect(run.log.join("\n")).toMatch(new RegExp(`waiting for .*cannot start on c3.*${error}`));
+    for (const screen of [run.error, await statusText(sim)]) {
+      for (const text of ["etcd cannot start on c3", error, cure]) expect(screen).toContain(text);
+      expect(screen).not.toContain("firewall");
+    }
+  });
+
+  test("is refreshed, so that a member that comes back damaged ends the wait", async () => {
+    const { run, seconds } = await upgradeWith((sim) => {
+      sim.machine("c3").etcdDownCause = "clock";
+      sim.inject("etcdDown", "c3");
+      sim.later(200, () => {
+        sim.machine("c3").etcdDownCause = "damaged";
+        sim.cluster.reconcile();
+      });
+    });
+    expect(run.log.join("\n")).toMatch(/waits for time sync on c3.*its data is damaged/s);
+    expect(seconds).toBeLessThan(320);
+  });
+
+  test("ends a wait for the Kubernetes API if the quorum is lost", async () => {
+    const { run, seconds } = await upgradeWith((sim) => {
+      for (const hostname of ["c1", "c3"]) sim.inject("etcdDown", hostname);
+    });
+    expect(run.error).toContain("etcd has no quorum");
+    expect(seconds).toBeLessThan(180);
+  });
 });

@@ -17,6 +17,7 @@ test.each([
     "damaged",
   ],
   [panic("failed to open database", "write db: no space left on device"), "disk full"],
+  [panic("failed to open database", "read db: input/output error"), "disk error"],
   [panic("failed to open database", "open db: permission denied"), undefined],
 ])("%s means %s", (log, cause) => {
   expect(causeOfEtcdError(findLastError(log) ?? "")).toBe(cause);
