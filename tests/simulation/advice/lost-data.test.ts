@@ -1,11 +1,16 @@
 /** Advice that erases needs evidence, and is the smallest cure. The oracle checks each screen too. */
 import { describe, expect, onTestFinished, test } from "vitest";
+import type { KubernetesNode } from "../../../lib/clients/kubernetes/types.ts";
+import type { Baseline } from "../../../lib/rollout/model/baseline.ts";
 import type {
   EtcdSymptoms,
   MemberState,
   ObservedMember,
 } from "../../../lib/rollout/observe/symptoms.ts";
+import { findEtcdOutage, findStoppedMembers } from "../../../lib/rollout/plan/etcd-faults.ts";
 import {
+  adviseOnCorruption,
+  adviseOnLockOut,
   adviseReplacement,
   adviseRestore,
   provesLoss,
@@ -99,6 +104,55 @@ test.each([true, false])(
     expect(adviseReplacement(etcd, etcd.members[0] as ObservedMember)).toHaveLength(
       hasLeader ? 1 : 0,
     );
+  },
+);
+
+test.each<[MemberState[], boolean]>([
+  [["damaged", "no fault"], true],
+  [["damaged", "silent"], true],
+  [["damaged", "silent", "silent"], false],
+  [["blank", "blank", "no fault"], false],
+])("the members %j, without a known leader, prove an outage: %s", (states, isOutage) => {
+  expect(findEtcdOutage(etcdWith(false, ...states), "first.db") !== undefined).toBe(isOutage);
+});
+
+test.each(["disk error", "failed"] as const)(
+  "the state %s leads to the guide for a lost node",
+  (state) => {
+    const [finding] = findStoppedMembers(etcdWith(true, state, "no fault", "no fault"), undefined);
+    expect(finding?.remedies).toContainEqual({ action: "give-up", hostnames: ["c1"] });
+  },
+);
+
+test("the status does not advise replacing a member that the rollout may have damaged", async () => {
+  const sim = await Simulation.running();
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("upgrade c1", () => stopEtcd(sim, "damaged", "c1"));
+  await sim.up();
+  const status = await statusText(sim);
+  expect(status).toContain("c1, where its data is damaged");
+  expect(status).not.toMatch(drastic);
+});
+
+test("one of two members that have diverged is not rebuilt from the other", () => {
+  const etcd = etcdWith(true, "no fault", "no fault");
+  const members = etcd.members.map((member, index) => ({ ...member, hasDiverged: index === 0 }));
+  expect(adviseOnCorruption({ ...etcd, members })).toEqual([{ action: "restore-over-quorum" }]);
+});
+
+test.each([
+  ["w1", [{ action: "reset-at-console", hostnames: ["w1"] }]],
+  ["w2", []],
+  [undefined, []],
+])(
+  "only its own new config is a reason to reset w1. The baseline has: %s",
+  (hostname, remedies) => {
+    const node = { hostname: "w1", address: "192.0.2.21", role: "worker" } as const;
+    const kubeNode = { record: { unverified: {} } } as KubernetesNode;
+    const baseline = hostname
+      ? ({ changes: [{ hostname, kind: "config" }] } as unknown as Baseline)
+      : undefined;
+    expect(adviseOnLockOut(node, kubeNode, baseline)).toEqual(remedies);
   },
 );
 

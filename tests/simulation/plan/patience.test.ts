@@ -1,6 +1,7 @@
 /** A run waits for its full timeout only if it has a reason to expect an answer. */
 import { describe, expect, test } from "vitest";
 import { brokenReleases } from "../model/machine-config.ts";
+import { noAnswer } from "../model/process.ts";
 import { timestamp } from "../model/storage.ts";
 import { Simulation } from "../simulation.ts";
 import { declareUpgrade, ordinaryCluster } from "../support/everyday.ts";
@@ -10,6 +11,7 @@ import {
   expectSuccess,
   rewriteTalos,
   statusText,
+  throwing,
 } from "../support/helpers.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 import type { RunResult } from "../support/user.ts";
@@ -305,4 +307,12 @@ describe("the diagnosis of a wait", () => {
     expect(run.error).toContain("etcd has no quorum");
     expect(seconds).toBeLessThan(180);
   });
+});
+
+test("a restore gives an etcd that has no data yet the whole timeout", async () => {
+  const sim = await fourNodes();
+  for (const hostname of ["c1", "c2", "c3"]) sim.wipe(hostname);
+  sim.wait(120);
+  sim.before("bootstrap", throwing(noAnswer));
+  expect((await sim.restore()).error).toMatch(/^Timed out .* etcd on c1/);
 });
