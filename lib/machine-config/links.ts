@@ -50,7 +50,8 @@ const anyOf = (members: readonly Resolved[]): Resolved => ({
 /** Whether a link is a network interface, as opposed to a bond, a VLAN or the loopback. */
 export const isPhysical = ({ type, kind }: NetworkLink) => type === "ether" && !kind;
 
-const nameIn = (documentId: string) => documentId.replace(/^\S+ /, "");
+/** Returns the name in a key of `Documents`. */
+export const nameIn = (documentId: string) => documentId.replace(/^\S+ /, "");
 
 /** Lists the links that a config configures. One link may have several entries. */
 export async function findLinkUses(
@@ -171,9 +172,11 @@ async function selectLinks(expression: string, links: readonly NetworkLink[]) {
   }
 }
 
-const listAt = (value: unknown, ...keys: string[]) => [valueAt(value, ...keys) ?? []].flat();
+/** Returns the list below these keys, which is empty if it is unset. */
+export const listAt = (value: unknown, ...keys: string[]) => [valueAt(value, ...keys) ?? []].flat();
 const vlansOf = (entry: unknown) => listAt(entry, "vlans");
-const isLogical = (entry: unknown) =>
+/** Whether a legacy entry creates its link. */
+export const isLogical = (entry: unknown) =>
   ["bond", "bridge", "dummy", "wireguard"].some((key) => valueAt(entry, key));
 
 function describeLegacy(entry: unknown): Omit<LinkUse, keyof Resolved> {

@@ -44,13 +44,15 @@ const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core
 
 /** The kinds of status needed to verify a config. */
 export function osSettingKindsIn(machineConfig: string): OsSettingKind[] {
-  return [...new Set(settingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
+  return [...new Set(osSettingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
 }
 
 /** The IDs of the settings that are new or changed. */
 export function changedOsSettings(beforeConfig: string, afterConfig: string): string[] {
-  const before = new Map(settingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
-  return settingsIn(documentsIn(afterConfig))
+  const before = new Map(
+    osSettingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]),
+  );
+  return osSettingsIn(documentsIn(afterConfig))
     .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
     .map(({ id }) => id);
 }
@@ -61,7 +63,7 @@ export function findIneffectiveSettings(
   status: OsSettingsStatus,
 ): IneffectiveSetting[] {
   const documents = documentsIn(machineConfig);
-  return settingsIn(documents).flatMap((setting) => {
+  return osSettingsIn(documents).flatMap((setting) => {
     const problem = findProblem(setting, status, documents);
     if (!problem) return [];
     return [{ id: setting.id, error: problem.reason, isPermanent: problem.isPermanent }];
@@ -134,7 +136,8 @@ function parameterProblem(
   return { reason, isPermanent: /^open .*no such file/.test(reason) && staticParameter.test(file) };
 }
 
-function settingsIn(documents: Documents): OsSetting[] {
+/** Lists the volumes, encryption keys, kernel modules and kernel parameters of a config. */
+export function osSettingsIn(documents: Documents): OsSetting[] {
   const all = [
     ...volumesIn(documents),
     ...keysIn(documents),

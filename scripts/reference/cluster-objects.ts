@@ -19,6 +19,8 @@ export const clusterObjects: Record<string, Record<string, string>> = {
     unverified:
       "A change that has begun, as JSON. It is removed when the node passes its checks after " +
       "the change",
+    leftovers:
+      "A boot ID, and the settings that stay in effect during that boot even if they are removed",
     installed: "A boot ID, and the image that an upgrade began to install during that boot",
     image: "The schematic ID and Talos version that the node ran when it last matched the stack",
     generation: "The node's `generation` when the node was last installed",

@@ -88,6 +88,27 @@ export const networkRows = {
   legacyLinks: { legacy: "machine.network.interfaces" },
   // These configure a link that has to exist. Each is named after it.
   configuredLinks: { document: ["LinkConfig.name", "DHCP*.name", "EthernetConfig.name"] },
+  // Talos deletes such a link when its document is removed.
+  createdLinks: {
+    document: [
+      "BondConfig",
+      "BridgeConfig",
+      "DummyLinkConfig",
+      "MacVLANConfig",
+      "VethConfig",
+      "VLANConfig",
+      "VRFConfig",
+      "VXLANConfig",
+      "WireguardConfig",
+    ],
+  },
+  bondMembers: {
+    legacy: [
+      "machine.network.interfaces.bond.interfaces",
+      "machine.network.interfaces.bond.deviceSelectors",
+    ],
+    document: "BondConfig.links",
+  },
   linkMembers: { document: ["BondConfig.links", "BridgeConfig.links", "VLANConfig.parent"] },
   linkAliasSelectors: { document: "LinkAliasConfig.selector.match" },
   vethPeers: { document: "VethConfig.peer.name" },

@@ -10,7 +10,11 @@ export type NodeChange =
   | { readonly type: "upgrade" }
   | ConfigChange
   /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
-  | { readonly type: "reboot" | "resync" };
+  | {
+      readonly type: "reboot" | "resync";
+      /** Whether the reboot may restore the node's earlier state, so that it counts as a revert. */
+      readonly restores?: boolean;
+    };
 
 /** A new machine config. */
 export interface ConfigChange {

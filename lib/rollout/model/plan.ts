@@ -75,6 +75,8 @@ export type Action = {
       readonly tryFirst: boolean;
       readonly changes: readonly ShownChange[];
     }
+  /** Ends the settings that an undone change has left in effect (plan/leftovers.ts). */
+  | { readonly type: "reboot" }
   /** Replaces a staged config that is not declared, or one that is still in try mode. */
   | { readonly type: "persist" }
   /** Sets the labels and taints that a worker may not set on itself. */
@@ -340,7 +342,8 @@ export function impactOf(action: Action): Impact {
     case "finish-install":
       return "install";
     case "upgrade":
-      return "upgrade";
+    case "reboot":
+      return action.type;
     case "config":
       return action.mode;
     default:

@@ -18,7 +18,12 @@ import { type Condition, isBroken } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
-import { healthBeforeChangeOf, isUnverified, pendingInstallationOf } from "../model/node-state.ts";
+import {
+  healthBeforeChangeOf,
+  isUnverified,
+  leftoversOf,
+  pendingInstallationOf,
+} from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
@@ -413,6 +418,7 @@ function needsDetails(node: NodeToObserve, observedNode: SystemState, basics: Ob
     !isNodeReady(kubeNode) ||
     isUnverified(kubeNode) ||
     pendingInstallationOf(kubeNode) ||
+    leftoversOf(kubeNode, observedNode).length > 0 ||
     runsOtherImage(node, observedNode)
   )
     return true;

@@ -113,6 +113,8 @@ function proposedChangesOf({ node, tasks }: PlannedNode, observed: Observed): Pr
       return [
         { kind: "upgrade", hostnames, replaced: [imageIdOf(machine)], set: [imageIdOf(node)] },
       ];
+    if (action.type === "reboot")
+      return [{ kind: "reboot", hostnames, replaced: [], set: [], restores: true }];
     const before = tasks[index - 1]?.config ?? machine.active;
     const values = replacedValuesOf(before, config);
     const bringsVersion = findNewVersion(before, config) !== undefined;

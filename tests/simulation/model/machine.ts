@@ -79,6 +79,8 @@ export class Machine {
   links: NetworkLink[] = [
     { id: "eth0", type: "ether", hardwareAddr: "02:00:00:00:00:01", linkState: true },
   ];
+  /** The MTU of eth0. Talos sets it while the config has one, and only a boot resets it. */
+  mtu = 1500;
   readonly faults = new Set<MachineFault>();
   /** Why etcd is down during the fault `etcdDown`. */
   etcdDownCause: keyof typeof etcdErrors = "damaged";
@@ -288,6 +290,14 @@ export class Machine {
     return this.active?.harm;
   }
 
+  /** The MTU that its active config gives eth0. */
+  get configuredMtu(): number | undefined {
+    const { active } = this;
+    if (!active) return undefined;
+    const links = [...active.ofKind("LinkConfig"), ...(active.machine.network?.interfaces ?? [])];
+    return links.find((link) => (link.name ?? link.interface) === "eth0")?.mtu;
+  }
+
   #reconcileDamage(): void {
     const harm = this.reconciledConfig.value && this.harm;
     this.damage.follow(harm?.breaks, harm?.seconds ?? 0);
@@ -350,6 +360,7 @@ export class Machine {
     const { runsServices } = this;
     this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
+    this.mtu = this.configuredMtu ?? this.mtu;
     this.controllers.reconcile();
     this.#reconcileDamage();
 
@@ -531,6 +542,7 @@ export class Machine {
   boot(): void {
     if (!this.installed) this.persisted = undefined;
     this.boots++;
+    this.mtu = 1500;
     this.bootedAt = this.#cluster.scheduler.now;
     this.image = this.installed ?? this.image;
     const fromGrub = this.installed && this.bootloader === "grub" ? this.grubArguments : undefined;

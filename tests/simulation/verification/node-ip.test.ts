@@ -72,3 +72,14 @@ test("the address may move to that of the node's entry", async () => {
   sim.after("upgrade w1", () => Object.assign(w1, { vpnAddress: w1.address }));
   await converge(sim);
 });
+
+test("the rollback of an edit that moves the address still advises the subnets", async () => {
+  const sim = await smallCluster();
+  const w1 = sim.machine("w1");
+  const { active } = w1;
+  Object.defineProperty(w1, "vpnAddress", {
+    get: () => (w1.active === active ? w1.address : "100.64.0.1"),
+  });
+  sim.stack.patch({ machine: { kubelet: { extraArgs: { v: "2" } } } }, "w1");
+  expectFailed(await sim.up(), ["rolled-back", { instruction: /validSubnets.*advertisedSubnets/ }]);
+});
