@@ -4,7 +4,13 @@
  */
 
 import { whileNodesDiffer } from "../../config/overrides.ts";
-import { type Condition, type ConditionType, hostnameIn, isProbe } from "../model/conditions.ts";
+import {
+  type Condition,
+  type ConditionType,
+  hostnameIn,
+  isFailing,
+  isProbe,
+} from "../model/conditions.ts";
 import type { Stop } from "../stop/stop.ts";
 
 const trafficProbes: readonly ConditionType[] = [
@@ -25,17 +31,30 @@ export const isConnectionTest = (fault: Condition) =>
 const lacksEtcdPeers = ({ subject, type, reason }: Condition) =>
   subject.part === "etcd" && type !== "ComponentsStart" && reason !== "Exited";
 
+/** Whether a service has only just failed its health check, as those of a busy node do. */
+export const isSingleFailedCheck = ({ reason }: Condition) => reason === "JustFailed";
+
+/** The conditions that rest on what a kubelet reports to Kubernetes. */
+const reportedByKubelet: readonly ConditionType[] = [
+  "NodeRegistered",
+  "KubeletCurrent",
+  "StaticPodReady",
+];
+
 /**
- * Leaves out the faults that only follow from another of a node's faults. Talos's controllers fail
- * on a node that is cut off, and the control plane's pods fail without etcd. Such faults come and
- * go, and say nothing about the cause.
+ * Leaves out those of a node's faults that say nothing about the cause, unless there are no others.
+ * Talos's controllers fail on a node that is cut off, its Node is out of date, and the control
+ * plane's pods fail without etcd.
  */
 export function withoutSideEffects(faults: readonly Condition[]): readonly Condition[] {
   const lacksEtcd = faults.some(lacksEtcdPeers);
+  const isSilent = lacksEtcd || isFailing(faults, "NodeReady");
   const isSideEffect = (fault: Condition) =>
+    isSingleFailedCheck(fault) ||
     ["ControllerHealthy", "MachineRunning", "EtcdMemberHealthy"].includes(fault.type) ||
     (isProbe(fault) && fault.status === "Unknown") ||
-    (lacksEtcd && (fault.type === "StaticPodReady" || fault.subject.part?.startsWith("kube-")));
+    (isSilent && reportedByKubelet.includes(fault.type)) ||
+    (lacksEtcd && fault.subject.part?.startsWith("kube-"));
   const causes = faults.filter((fault) => !isSideEffect(fault));
   return causes.length > 0 ? causes : faults;
 }

@@ -10,7 +10,12 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Baseline, changedNodesIn } from "../model/baseline.ts";
 import { type Condition, isProbe } from "../model/conditions.ts";
-import { isConnectionTest, mayComeFromOtherNode, withoutSideEffects } from "./between-nodes.ts";
+import {
+  isConnectionTest,
+  isSingleFailedCheck,
+  mayComeFromOtherNode,
+  withoutSideEffects,
+} from "./between-nodes.ts";
 import { keyOf, severitiesOf } from "./faults.ts";
 import { onlyUndoes } from "./halt.ts";
 
@@ -34,7 +39,10 @@ export function mayPostpone(baseline: Baseline, repair: FailingRepair): boolean 
   const { isUndo, earlier } = describeLastChange(baseline, hostname);
   // Some settings break connections for as long as the nodes differ, also on the way back.
   const isExcused = (fault: Condition) =>
-    isAsBefore || keyOf(fault) in earlier || (isUndo && isConnectionTest(fault));
+    isAsBefore ||
+    isSingleFailedCheck(fault) ||
+    keyOf(fault) in earlier ||
+    (isUndo && isConnectionTest(fault));
   if (faults.length === 0 || !withoutSideEffects(faults).every(isExcused)) return false;
 
   // Postpone this even at the last node, where a failure would roll the repair back.
