@@ -39,6 +39,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
     "outcome: everyday, rerun after a kill",
     "outcome: everyday, revert",
     "outcome: everyday, bad edit, with any remedy",
+    "outcome: between nodes, undone",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }
@@ -71,6 +72,7 @@ const rareScenarios: [number, string][] = [
   [3804000045, "a worker loses its disk while the rollout is idle"],
   [3908000614, "a downgrade past broken kubelets during a restore"],
   [8501001938, "a first config that cuts every control plane node off"],
+  [7117001200, "a patch that was rolled back, and a halt that names another node"],
 ];
 
 test.each(sampleOf(rareScenarios))("the printed steps work in scenario %i: %s", (number) =>

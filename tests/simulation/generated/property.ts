@@ -11,11 +11,18 @@ import { parseArgs } from "node:util";
 import * as fc from "fast-check";
 import { remediesOf } from "../../../lib/rollout/stop/stop.ts";
 import type { Simulation } from "../simulation.ts";
+import { type CutOff, cutOffs, playCutOff, prepareCutOff } from "./between-nodes.ts";
 import { play, start } from "./play.ts";
 import { playRollout, prepare, type Rollout, rollouts } from "./rollouts.ts";
 import { type Scenario, scenarios, type Tally } from "./scenario.ts";
 
-const arbitrary = fc.oneof({ arbitrary: scenarios, weight: 3 }, { arbitrary: rollouts, weight: 1 });
+type AnyScenario = Scenario | Rollout | CutOff;
+
+const general = fc.oneof({ arbitrary: scenarios, weight: 3 }, { arbitrary: rollouts, weight: 1 });
+
+/** The numbers that end in 7 have a fault between two nodes. */
+const arbitraryFor = (number: number): fc.Arbitrary<AnyScenario> =>
+  number % 10 === 7 ? cutOffs : general;
 
 /** What a series of scenarios has shown. */
 export interface Survey {
@@ -55,15 +62,29 @@ export async function survey({ count = 1000, first = 0, step = 1 } = {}): Promis
 }
 
 async function generate(seed: number) {
-  const [scenario] = await fc.sample(arbitrary, { seed, numRuns: 1, plugins: [fc.unbiased()] });
-  return scenario as Scenario | Rollout;
+  const [scenario] = await fc.sample(arbitraryFor(seed), {
+    seed,
+    numRuns: 1,
+    plugins: [fc.unbiased()],
+  });
+  return scenario as AnyScenario;
 }
 
-async function playAny(scenario: Scenario | Rollout, tally: Tally): Promise<Simulation> {
-  const sim = await ("rounds" in scenario ? start(scenario) : prepare(scenario));
-  const outcome = await ("rounds" in scenario
-    ? play(sim, scenario, tally)
-    : playRollout(sim, scenario));
+async function playByKind(scenario: AnyScenario, tally: Tally) {
+  if ("rounds" in scenario) {
+    const sim = await start(scenario);
+    return { sim, outcome: await play(sim, scenario, tally) };
+  }
+  if ("victims" in scenario) {
+    const sim = await prepareCutOff(scenario);
+    return { sim, outcome: await playCutOff(sim, scenario) };
+  }
+  const sim = await prepare(scenario);
+  return { sim, outcome: await playRollout(sim, scenario) };
+}
+
+async function playAny(scenario: AnyScenario, tally: Tally): Promise<Simulation> {
+  const { sim, outcome } = await playByKind(scenario, tally);
   tally(`outcome: ${outcome}`);
   for (const stop of sim.user.stops) {
     const { length } = remediesOf(stop);
@@ -86,7 +107,10 @@ export async function playNumber(number: number): Promise<void> {
 
 async function replay(number: number, shrinks: boolean): Promise<void> {
   if (shrinks) {
-    const property = fc.property(arbitrary, async (each) => void (await playAny(each, () => {})));
+    const property = fc.property(
+      arbitraryFor(number),
+      async (each) => void (await playAny(each, () => {})),
+    );
     await fc.assert(property, { seed: number, numRuns: 1, plugins: [fc.unbiased()] });
   }
   const scenario = await generate(number);

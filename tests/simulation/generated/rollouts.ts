@@ -280,7 +280,7 @@ function applyHarmless(sim: Simulation, edit: HarmlessEdit): void {
 }
 
 /** Runs `pulumi up`, and kills it at that point if it gets there. */
-async function upWithKill(sim: Simulation, kill: Rollout["kill"]): Promise<RunResult> {
+export async function upWithKill(sim: Simulation, kill: Rollout["kill"]): Promise<RunResult> {
   let isRunning = true;
   let writes = 0;
   if (kill && "seconds" in kill) sim.later(kill.seconds, () => isRunning && sim.kill());

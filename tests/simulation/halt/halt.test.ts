@@ -155,7 +155,7 @@ test("an unverified node is not changed beside a dead peer for a controller that
   sim.wait(120);
   const failure = { controller: "k8s.NodeApplyController", error: "connection refused" };
   rewriteTalos("controllerFailures", () => [{ ...failure, count: 9, runSeconds: 0, failedAt: 0 }]);
-  sim.stack.revert("kubelet");
+  sim.stack.patch("network", "w1");
   expectStopped(await sim.up(), ["peer-down", /w2 .*unreachable/]);
 });
 

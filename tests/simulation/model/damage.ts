@@ -4,6 +4,7 @@
  * Damage on a paused node counts too. The rules know nothing of phoebe's baseline.
  */
 
+import { allowedSizeOf } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
 import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
@@ -48,6 +49,8 @@ interface Rollout {
   readonly givenAt: Map<string, number>;
   /** The processes that have changed a release. */
   readonly releases: Process[];
+  /** The machines that have got something back. */
+  readonly wentBack: Set<Machine>;
   hasRebooted: boolean;
 }
 
@@ -98,7 +101,11 @@ export class Damage {
     );
     const steps = [step, ...later];
     const mayPass = (each: Step) => this.#goesBack(machine, each) || this.#mayFix(change, each);
-    this.#judge(change, steps.some(mayPass));
+    this.#judge(
+      change,
+      steps.some(mayPass),
+      steps.some((each) => this.onlyUndoes(machine, each)),
+    );
     if (later.length === 0 || mayPass(step)) change.regressions = [];
     this.noteReplacement(machine, step);
     this.onWrite(process, machine);
@@ -125,7 +132,8 @@ export class Damage {
     const isResumed = steps.every(([{ active }, { config }]) => active === config);
     for (const [machine, step] of steps) {
       const change = this.#begin(process, machine, false);
-      this.#judge(change, goesBack || (isResumed && this.#hasVersionGoneBack(machine)));
+      const isUndo = goesBack || (isResumed && this.#hasVersionGoneBack(machine));
+      this.#judge(change, isUndo, isUndo);
       this.noteReplacement(machine, step);
     }
   }
@@ -136,6 +144,7 @@ export class Damage {
     if (!rollout) return;
     if (step.type === "reboot") rollout.hasRebooted = true;
     if (step.type !== "image" && step.type !== "config") return;
+    if (this.#goesBack(machine, step)) rollout.wentBack.add(machine);
     if (!rollout.originals.has(machine))
       rollout.originals.set(machine, {
         installer: installerOf(machine.image),
@@ -163,7 +172,36 @@ export class Damage {
     this.#expire(run);
     for (const part of this.#regressionsAt(run, endedAt - graceSeconds, endedAt))
       this.#report(`baseline: the run succeeds although ${part.name} is broken`);
+    // Only a test pod shows this, so it does not count as a regression before the last node.
+    const { machines, partitions } = this.#cluster;
+    for (const { hostname } of machines.filter((each) => partitions.lacksDns(each)))
+      if (this.#rollout && allowedSizeOf(run, `node/${hostname}/cluster-dns`) === 0)
+        this.#report(`network: the run succeeds although ${hostname} is cut off from DNS`);
     this.#rollout = undefined;
+  }
+
+  /**
+   * Call it when `pulumi up` has failed. If the files undo the rollout, a fault between nodes must
+   * not have kept the run from any changed node. Only etcd's quorum and degraded data may.
+   */
+  onFailure(run: Run): void {
+    const { partitions, members, storage } = this.#cluster;
+    if (!partitions.isAnyInEffect) return;
+    const originals = [...(this.#rollout?.originals ?? [])];
+    const isUndo = originals.every(([machine, old]) =>
+      declaredStepsOf(run, machine).every(
+        (step) => step.type !== "config" || step.config === old.config,
+      ),
+    );
+    const left = originals.flatMap(([machine, old]) =>
+      installerOf(machine.image) !== old.installer || machine.active !== old.config ? machine : [],
+    );
+    const isProtected = (machine: Machine) =>
+      (machine.isControlPlane && members.some((each) => !each.machine.etcd.value)) ||
+      (storage.kind !== "none" && this.#rollout?.hasRebooted && storage.degraded.length > 0);
+    if (!isUndo || left.some(isProtected)) return;
+    for (const { hostname } of left)
+      this.#report(`undo: the run stops before it reaches ${hostname}`);
   }
 
   /** A new or restored cluster has no unfinished rollout. */
@@ -217,6 +255,7 @@ export class Damage {
       changes: [],
       givenAt: new Map(),
       releases: [],
+      wentBack: new Set(),
       hasRebooted: false,
     };
   }
@@ -319,14 +358,25 @@ export class Damage {
     return harm === "storage" ? this.#cluster.storage.statusLagSeconds : 0;
   }
 
-  #judge({ process, machine, regressions }: Change, mayPass: boolean): void {
+  #judge({ process, machine, regressions }: Change, mayPass: boolean, isUndo: boolean): void {
+    // An undo stops only at what going back can have caused.
+    const back = [...(this.#rollout?.wentBack ?? [])];
+    const counts = (part: Part) => !isUndo || back.some((each) => (part.machine ?? each) === each);
     // A revert or a fix stops once things are worse than when its run began.
     const isWorse = (part: Part) =>
       !isRolling(part) && this.#healthyAtStart.get(process.run)?.includes(part);
-    const [part] = mayPass ? regressions.filter(isWorse) : regressions;
+    const [part] = mayPass ? regressions.filter(isWorse).filter(counts) : regressions;
     if (!part) return;
     const verb = mayPass ? "still goes back or gets a fix" : "is changed";
     this.#report(`baseline: ${machine.hostname} ${verb} although ${part.name} is broken`);
+  }
+
+  /** Whether a step gives a node nothing but what the rollout has taken from it. */
+  onlyUndoes(machine: Machine, step: Step): boolean {
+    const things = differencesOf(machine, step).filter(
+      ({ to }) => !to.includes(" /machine/install/"),
+    );
+    return things.length > 0 && things.every(({ to }) => this.#rollout?.replaced.has(to));
   }
 
   #goesBack(machine: Machine, step: Step): boolean {

@@ -328,7 +328,9 @@ export class Machine {
   /** Whether another machine's new connection to this one's etcd arrives. */
   admits(peer: Machine): boolean {
     const isDropped =
-      this.active?.dropsRouteTo(peer.address) || peer.active?.dropsRouteTo(this.address);
+      this.active?.dropsRouteTo(peer.address) ||
+      peer.active?.dropsRouteTo(this.address) ||
+      this.#cluster.partitions.separates("etcd link", this, peer);
     return this.stage !== "down" && !this.active?.blocksEtcd && !isDropped;
   }
 

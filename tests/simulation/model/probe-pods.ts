@@ -96,7 +96,9 @@ export class ProbePods {
     const isCut =
       ends[0] !== ends[1] &&
       ends.some((end) => end && (this.isCutOff(end) || end.active?.text.includes("no-tunnel")));
-    const cause = isCut || this.areIsolated ? "i/o timeout" : "connect: connection refused";
+    const isApart = this.#cluster.partitions.separates("traffic", server, ends[1]);
+    const cause =
+      isCut || isApart || this.areIsolated ? "i/o timeout" : "connect: connection refused";
     return new ApiError(503, `error trying to reach service: dial tcp 172.16.0.9:9: ${cause}`);
   }
 
@@ -115,7 +117,7 @@ export class ProbePods {
   #start({ nodeName, failsToPull, ...spec }: Json) {
     const [{ image, imagePullPolicy, args, command }] = spec.containers;
     const machine = this.#cluster.machines.find(({ hostname }) => hostname === nodeName);
-    if (!machine?.kubelet.value) return {};
+    if (!machine?.kubelet.value || this.#cluster.partitions.hits("readiness", machine)) return {};
     if (machine.active?.text.includes("/usr/bin/crun")) {
       const message = "OCI runtime create failed: /usr/bin/crun: no such file or directory";
       const events = [{ reason: "FailedCreatePodSandBox", message }];
@@ -138,6 +140,7 @@ export class ProbePods {
     const lacksDns =
       this.areIsolated ||
       this.isCutOff(machine) ||
+      this.#cluster.partitions.lacksDns(machine) ||
       !this.hasDns() ||
       machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
     if (command[0] === "nslookup")

@@ -189,6 +189,7 @@ export class SimulatedUser {
       // Without releases, the first etcd snapshot follows the end of the rollout, and may fail by itself.
       if (declared.releases.length > 0) run.backupStartedAt = undefined;
       if (run.outcome === "succeeded" || run.backupStartedAt) this.#oracle.onRolloutSuccess(run);
+      if (run.stops.length > 0) this.#oracle.onRolloutFailure(run);
       if (run.outcome !== "succeeded") return;
       this.state = new Map([...this.state].filter(([name]) => names.includes(name)));
     });

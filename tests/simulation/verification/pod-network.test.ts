@@ -215,7 +215,7 @@ describe("a run cannot switch a probe off", () => {
     expectFailed(await sim.up(), ["halted", "agent"]);
     sim.cluster.probePods.hasDns = () => false;
     sim.stack.revert("breakPods");
-    expectFailed(await sim.up(), ["halted", "cannot resolve names"]);
+    expectFailed(await sim.up(), ["verification-failed", "cannot resolve names"]);
     expect(sim.differences()).toEqual([]);
   });
 });

@@ -136,7 +136,7 @@ describe("the change of w2", () => {
     setNodeReady("c1", "False");
     const revert = { ...changeOf("w1"), batch: { id: "shared", runId: "next" }, set: ["old"] };
     const outcomes = [
-      await ask(sim, changeOf("c1", "shared")),
+      await ask(sim, { ...changeOf("c1", "shared"), kind: "reboot" }),
       await ask(sim, revert),
       await ask(sim, changeOf("w2", "shared")),
     ];

@@ -68,7 +68,7 @@ function judge({
 const waitsFor = (regressions: Condition[]) => ({ type: "wait", regressions });
 const waits = waitsFor([regression]);
 const passes = { type: "go ahead" };
-const repairs = (of: "broken" | "unverified") => ({ type: "repair", of });
+const repairs = (of: string) => ({ type: "repair", of });
 
 describe("the rule", () => {
   const edit = (path: string, from: number, to: number) =>
@@ -136,6 +136,7 @@ describe("the rule", () => {
       ...haltedAt("c1"),
     },
     "upgrade hits c1": { changes: [on("w1", "the bad image")], ...haltedAt("c1") },
+    "w1 rolled back": { rolledBack: [on("w1", "the bad edit")], ...haltedAt("c1") },
     "release, no halt": { releases: [release] },
     release: { releases: [release], ...haltedAt() },
     "release, w1 patched": {
@@ -183,6 +184,8 @@ describe("the rule", () => {
     ["own values on both",  "c1", "a later value", "first fix"],
     ["w1 edited after c1",  "c1", "a later value", "held back"],
     ["two edits hit c1",    "c1", "the bad edit",  "held back"],
+    ["w1 rolled back",      "c1", "the bad edit",  "held back"],
+    ["w1 rolled back",      "c1", "another value", "first fix"],
     ["release",             "c1", "a patch",       "first fix"],
     ["release",             "c1", "a new kubelet", "held back"],
     ["release",             "c1", "a newer image", "held back"],
@@ -224,11 +227,11 @@ describe("the rule", () => {
 
 describe("a change of c1 during a halt", () => {
   describe.each([
-    ["c1's kubelet", failingService("c1", "kubelet")],
-    ["c1's Node", nodeFault("c1", "NodeReady")],
-  ])("with a condition of %s", (_, condition) => {
+    ["c1's kubelet", failingService("c1", "kubelet"), "broken"],
+    ["c1's Node", nodeFault("c1", "NodeReady"), "cut off"],
+  ])("with a condition of %s", (_, condition, trouble) => {
     test("is a repair if the condition is False", () => {
-      expect(judge({ regressions: [regression, condition] })).toEqual(repairs("broken"));
+      expect(judge({ regressions: [regression, condition] })).toEqual(repairs(trouble));
     });
 
     test.each(["True", "Unknown", "absent"] as const)("waits if the condition is %s", (status) => {
@@ -275,11 +278,20 @@ describe("a change of c1 during a halt", () => {
 describe("a revert during a halt", () => {
   /**
    * Returns the baseline of a rollout that has changed a value from "old" to "new" on these nodes.
-   * The regression appeared between the starts of "earlier-run" and "this-run".
+   * On w1, that change has been undone. The regression appeared there, between
+   * the starts of "earlier-run" and "this-run".
    */
   const afterChangeOf = (kind: "config" | "kubernetes", ...hostnames: string[]): Baseline => ({
     ...emptyBaseline,
-    changes: hostnames.map((hostname) => ({ hostname, kind, replaced: ["old"], set: ["new"] })),
+    changes: [
+      ...[...hostnames, "w1"].map((hostname) => ({
+        hostname,
+        kind,
+        replaced: ["old"],
+        set: ["new"],
+      })),
+      { hostname: "w1", kind, replaced: ["new"], set: ["old"] },
+    ],
     atRunStart: [
       { runId: "earlier-run", regressions: {} },
       { runId: "this-run", regressions: severitiesOf([regression]) },
@@ -305,6 +317,15 @@ describe("a revert during a halt", () => {
     const regressions = faultsWith(regression, is);
     const expected = outcome === "waits" ? waitsFor(regressions) : passes;
     expect(judge({ regressions, baseline })).toEqual(expected);
+  });
+
+  test("ignores a new regression on a node that has not gone back, unless it also edits", () => {
+    const situation = {
+      baseline: afterChangeOf("config", "c1"),
+      regressions: [failingService("c2", "ext-ups")],
+    };
+    expect(judge(situation)).toEqual(passes);
+    expect(judge({ ...situation, change: { set: ["old", "other"] } }).type).toBe("wait");
   });
 
   test("waits if the start of its run is not recorded", () => {
@@ -390,8 +411,13 @@ describe("a rollout", () => {
 
   test.each<[string, string[], Partial<Baseline>]>([
     ["an edit", ["PodStarts"], {}],
-    ["a revert", [], { changes: [edit] }],
-    ["an edit while the probes are due on all nodes", [], { awaitsProbes: true }],
+    ["a revert", ["PodStarts"], { changes: [edit] }],
+    ["an edit during a halt at a probe", ["PodStarts"], { awaitsProbes: true }],
+    [
+      "an edit while Kubernetes has yet to pass",
+      [],
+      { awaitsProbes: true, changes: [{ ...edit, kind: "kubernetes" }] },
+    ],
     ["an edit before any probe has run", [], { probes: undefined }],
   ])("holds %s to the probes %j", (_, expected, fields) => {
     const baseline: Baseline = { ...emptyBaseline, probes: { w1: ["PodStarts"] }, ...fields };

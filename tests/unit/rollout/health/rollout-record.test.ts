@@ -71,7 +71,7 @@ describe("a node's change", () => {
 
   test.each([
     ["an edit", false, {}],
-    ["a revert", true, { set: ["a"] }],
+    ["a revert", false, { set: ["a"] }],
     ["a Kubernetes upgrade", true, { kind: "kubernetes" }],
   ] as const)("that is %s makes the probes due: %s", (_, expected, fields) => {
     expect(begin(begin(empty), fields).awaitsProbes).toBe(expected);

@@ -1,0 +1,250 @@
+/** Going back, and fixing, if a node's change breaks another node. */
+import { describe, expect, test } from "vitest";
+import { whileNodesDiffer } from "../../../lib/config/overrides.ts";
+import {
+  type CutOff,
+  declareValue,
+  hasBadValue,
+  prepareCutOff,
+} from "../generated/between-nodes.ts";
+import type { Simulation } from "../simulation.ts";
+import {
+  advisedSkips,
+  converge,
+  expectFailed,
+  expectStopped,
+  killUpAfter,
+  smallCluster,
+} from "../support/helpers.ts";
+import { recordUp } from "../support/record-up.ts";
+import { defaultTimeouts, downgradesFrom } from "../support/stack.ts";
+import { actionsOf, oneRunNamesOf } from "../support/stops.ts";
+
+/** Makes a bad edit. By default, a firewall rule on w1 cuts w2 off from the DNS pods on w1. */
+async function withBadEdit(fields: Partial<CutOff> = {}) {
+  const story: CutOff = {
+    controlPlane: 1,
+    workers: 2,
+    edit: "firewall",
+    breaks: "traffic",
+    causes: "w1",
+    victims: "w2",
+    ...fields,
+  };
+  const sim = await prepareCutOff(story);
+  const declare = (state: Parameters<typeof declareValue>[2]) => declareValue(sim, story, state);
+  declare("bad");
+  return { sim, declare };
+}
+
+async function afterStop(fields?: Partial<CutOff>) {
+  const { sim, declare } = await withBadEdit(fields);
+  const stop = await sim.up();
+  expect(stop.outcome).toBe("failed");
+  return { sim, declare, stop };
+}
+
+const withBadValue = ({ cluster }: Simulation) =>
+  cluster.machines.filter(hasBadValue).map(({ hostname }) => hostname);
+
+const notReady = { breaks: "readiness", causes: "c1", victims: "w" } as const;
+const withoutEtcd = {
+  breaks: "etcd",
+  controlPlane: 3,
+  causes: "c1",
+  victims: "c2",
+  edit: "reboot",
+  isLate: true,
+} as const;
+
+describe.each<[string, Partial<CutOff>]>([
+  ["a firewall between workers", {}],
+  ["a firewall with other values on each node", { variesByNode: true }],
+  ["a firewall on the only edited node", { edited: "w1" }],
+  ["an upgrade that separates workers", { edit: "upgrade" }],
+  ["such an upgrade beside Longhorn", { edit: "upgrade", workers: 3, storage: "longhorn" }],
+  ["an edit that makes unchanged nodes NotReady", { ...notReady, edit: "reboot" }],
+  [
+    "an edit after which a restarted kubelet is NotReady",
+    { ...notReady, edit: "kubelet", isLate: true },
+  ],
+  [
+    "an upgrade after which a rebooted node is NotReady",
+    { ...notReady, edit: "upgrade", isLate: true },
+  ],
+])("%s", (_, fields) => {
+  test.each(["original", "fixed"] as const)("ends in one run with the %s value", async (state) => {
+    const { sim, declare } = await afterStop(fields);
+    await converge(sim, declare(state));
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+});
+
+describe("an undo", () => {
+  test("leaves the victim unverified and cordoned until the cause has gone back", async () => {
+    const { sim, declare } = await afterStop({ edit: "upgrade" });
+    const states: unknown[] = [];
+    for (const call of ["upgrade w1", "install c1"])
+      sim.before(call, () => states.push([!!sim.recordOf("w2").unverified, sim.isCordoned("w2")]));
+    await converge(sim, declare("original"));
+    expect(states).toEqual([
+      [true, true],
+      [false, false],
+    ]);
+  });
+
+  test("resumes if it is killed while a verdict is postponed", async () => {
+    const { sim, declare } = await afterStop();
+    declare("original");
+    await killUpAfter(sim, "applyConfig w1 try");
+    expect((await recordUp(sim)).summary).toContain("3 of 3 nodes done");
+    expect(sim.differences()).toEqual([]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["DNS is down", ({ cluster }) => Object.assign(cluster.probePods, { hasDns: () => false })],
+    ["the victim's kubelet is down", (sim) => sim.inject("kubeletDown", "w2")],
+    ["the victim is off", (sim) => sim.inject("powerOff", "w2")],
+    ["an unchanged worker is off", (sim) => sim.inject("powerOff", "w3")],
+    [
+      "a worker fails meanwhile",
+      (sim) => sim.after("applyConfig w1", () => sim.inject("kubeletDown", "w3")),
+    ],
+  ])("reaches every node if %s, then fails, and is not advised again", async (_, inject) => {
+    const { sim, declare } = await afterStop({ workers: 3 });
+    inject(sim);
+    sim.wait(120);
+    const run = await sim.up(declare("original"));
+    expect([run.outcome, withBadValue(sim)]).toEqual(["failed", []]);
+    expect(actionsOf(run), run.error).not.toContain("go-back");
+  });
+
+  test("that breaks a node itself reaches no other node, however often it runs", async () => {
+    const sim = await smallCluster({ workers: 3 });
+    sim.stack.talosVersion = "v1.14.2";
+    await killUpAfter(sim, "drain w3");
+    sim.stack.talosVersion = "v1.14.1";
+    const allow = downgradesFrom(["v1.14.2"]);
+    sim.after("upgrade w2", () => sim.inject("kubeletDown", "w2"));
+    expectFailed(await sim.up({ allow }), ["verification-failed", { nodes: ["w2"] }]);
+    expectStopped(await sim.up({ allow }), ["verification-failed", { nodes: ["w2"] }]);
+  });
+
+  test("says that etcd's quorum blocks it, and the printed override works", async () => {
+    const { sim, declare } = await afterStop(withoutEtcd);
+    const run = await sim.up(declare("original"));
+    expectStopped(run, [
+      "etcd-member-unhealthy",
+      { advice: { action: "edit-on-node", editedOn: "c1" } },
+    ]);
+    expect(run.error).toContain("This blocks the way back: your edit has not been undone on c1.");
+    expect(actionsOf(run)).not.toContain("go-back");
+    await converge(sim, { allow: advisedSkips(run) });
+  });
+
+  test("reaches a version of Kubernetes that keeps restarted kubelets out", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.cluster.partitions.add({
+      breaks: "readiness",
+      isLate: true,
+      cutsOff: ({ active }) => active?.controlPlaneVersion === "v1.35.2",
+    });
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expectFailed(await sim.up(), ["rollback-failed", { nodes: ["w1"] }]);
+    sim.stack.kubernetesVersion = "v1.35.1";
+    await converge(sim, { allow: downgradesFrom(["v1.35.2"]) });
+  });
+
+  test("reboots each node that keeps an MTU, although the first still fails afterwards", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    const link = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "eth0", mtu: 9000 };
+    const dhcp = { apiVersion: "v1alpha1", kind: "DHCPv4Config", name: "eth0" };
+    sim.cluster.partitions.dnsHost = sim.machine("w1");
+    sim.cluster.partitions.add({
+      breaks: "traffic",
+      cutsOff: ({ mtu }, victim) => mtu > 1500 && !victim.isControlPlane,
+    });
+    for (const patch of [link, dhcp]) sim.stack.patch(patch, "w1", "w2");
+    expectFailed(await sim.up(), ["rollback-failed", { nodes: ["w2"] }]);
+    for (const patch of [link, dhcp]) sim.stack.revert(patch);
+    await converge(sim);
+  });
+});
+
+describe("a rollback that does not help", () => {
+  test.each<[string, Partial<CutOff>]>([
+    ["a probe", {}],
+    ["readiness", { ...notReady, edit: "kubelet", isLate: true }],
+    ["etcd", withoutEtcd],
+  ])(
+    "against a loss of %s points to the other nodes after about two minutes",
+    async (_, fields) => {
+      const { sim, stop } = await afterStop({ ...fields, stack: defaultTimeouts });
+      expectFailed(stop, ["rollback-failed"]);
+      expect(stop.error).toContain("The cause may be on any changed node, so also check c1");
+      expect(actionsOf(stop)[0]).toBe("go-back");
+      const { history, scheduler } = sim.cluster;
+      const { at = 0 } = history.find(({ text }) => text.endsWith("rolling back")) ?? {};
+      expect(scheduler.now - at).toBeLessThan(160);
+    },
+  );
+
+  test.each(["bad", "still bad"] as const)(
+    "keeps a %s value from the unchanged nodes",
+    async (state) => {
+      const { sim, declare } = await afterStop({ workers: 3 });
+      expect((await sim.up(declare(state))).outcome).toBe("failed");
+      expect(withBadValue(sim)).not.toContain("w3");
+      await converge(sim, declare("original"));
+    },
+  );
+});
+
+test("a fix reaches the cause, although the run was killed before it could halt", async () => {
+  const { sim, declare } = await withBadEdit();
+  sim.after("applyConfig w2 try", () => sim.later(40, () => sim.kill()));
+  await sim.up();
+  await converge(sim, declare("fixed"));
+});
+
+test("a node that the rollout has cut off does not get the same edit as its repair", async () => {
+  const { sim } = await withBadEdit({ ...notReady, stack: { minReadySeconds: 60 } });
+  await sim.up();
+  const run = await sim.up();
+  expectStopped(run, ["halted", "w1: its Node is NotReady"]);
+  expect(actionsOf(run)).toEqual(["go-back", "fix", "allow"]);
+  expect(withBadValue(sim)).toEqual(["c1"]);
+});
+
+test("a rollout ends by probing the unchanged nodes, and the status then reports the halt", async () => {
+  const { sim, stop } = await afterStop({ edited: "w1" });
+  expectFailed(stop, ["halted", "w2: a new pod on it cannot resolve names"]);
+  expect(await sim.status()).toMatchObject({ verdict: "different", rollout: "halted" });
+});
+
+describe("the override for nodes that differ", () => {
+  const everywhere = { controlPlane: 3, causes: "", victims: "", dnsHost: "w2" };
+
+  test.each(["firewall", "upgrade"] as const)("completes a correct %s in one run", async (edit) => {
+    const { sim, stop } = await afterStop({ ...everywhere, edit, onlyWhileDifferent: true });
+    expect(oneRunNamesOf(stop)).toContain(whileNodesDiffer);
+    await converge(sim, { allow: [whileNodesDiffer] });
+  });
+
+  test("does not let a wrong edit succeed, and leaves the way back open", async () => {
+    const { sim, declare } = await withBadEdit(everywhere);
+    expectFailed(await sim.up({ allow: [whileNodesDiffer] }), ["halted", "cannot resolve names"]);
+    await converge(sim, declare("original"));
+  });
+
+  test("is not needed to go back", async () => {
+    const { sim, declare } = await withBadEdit({ ...everywhere, onlyWhileDifferent: true });
+    sim.after("applyConfig w2 try", () => sim.later(30, () => sim.kill()));
+    await sim.up({ allow: [whileNodesDiffer] });
+    await converge(sim, declare("original"));
+  });
+
+  test("is not offered at the last node", async () => {
+    expect(oneRunNamesOf((await afterStop()).stop)).not.toContain(whileNodesDiffer);
+  });
+});
