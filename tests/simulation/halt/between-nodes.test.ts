@@ -208,7 +208,11 @@ test("a fix reaches the cause, although the run was killed before it could halt"
 });
 
 test("a node that the rollout has cut off does not get the same edit as its repair", async () => {
-  const { sim } = await withBadEdit({ ...notReady, stack: { minReadySeconds: 60 } });
+  const { sim } = await withBadEdit({
+    ...notReady,
+    controlPlane: 3,
+    stack: { minReadySeconds: 60 },
+  });
   await sim.up();
   const run = await sim.up();
   expectStopped(run, ["halted", "w1: its Node is NotReady"]);
