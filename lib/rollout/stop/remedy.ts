@@ -71,7 +71,7 @@ export type Remedy =
   | ({ readonly action: "bring-back" } & OfNodes)
   | ({ readonly action: "check-boot-order" } & OfNodes)
   | ({ readonly action: "uncordon" } & OfNodes)
-  | ({ readonly action: "edit-on-node"; readonly editedOn?: string } & OfNodes)
+  | ({ readonly action: "edit-on-node" } & OfNodes)
   /** Correct the files. With `because`, this comes before going back. */
   | { readonly action: "fix"; readonly duringHalt?: FixScope; readonly because?: FixReason }
   | { readonly action: "edit"; readonly instruction: string }

@@ -58,7 +58,7 @@ export interface Stop {
   readonly cutOff?: "node" | "traffic";
   /** The hostnames of the other nodes whose change may be the cause. */
   readonly possibleCauses?: readonly string[];
-  /** Set if the run was undoing the rollout. `blockedAt` is the node whose undo a gate has stopped. */
+  /** Set if the run was undoing the rollout. A gate has stopped it at the node `blockedAt`. */
   readonly undoing?: { readonly blockedAt?: string };
   /** What the rollout has changed, also in earlier runs. */
   readonly changed?: readonly NodeChanged[];
@@ -96,10 +96,11 @@ function adaptToRollout(remedy: Remedy, stop: Stop): Remedy[] {
   const { suspects = [], changed = [], diagnosed = [], undoing: { blockedAt } = {} } = stop;
   // If an undo is blocked, the files are already correct, but that node still has the edit.
   if (blockedAt && remedy.action === "fix" && !remedy.duringHalt) return [];
-  if (remedy.action === "edit-on-node") {
-    const hasOtherCause = remedy.hostnames.every((each) => diagnosed.includes(each));
-    return hasOtherCause ? [] : [{ ...remedy, editedOn: blockedAt }];
-  }
+  if (
+    remedy.action === "edit-on-node" &&
+    remedy.hostnames.every((each) => diagnosed.includes(each))
+  )
+    return [];
 
   // A node that is silent since its upgrade still has its previous system.
   const wasUpgraded = (hostname: string) =>

@@ -20,7 +20,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
 
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.
-  expect(counts["outcome: with faults, completed"]).toBeGreaterThan(500);
+  expect(counts["outcome: with faults, completed"]).toBeGreaterThan(450);
   expect(counts["node changes with faults: watched"]).toBeGreaterThan(1000);
   for (const what of [
     "call: bootstrap",

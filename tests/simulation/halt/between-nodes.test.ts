@@ -133,10 +133,7 @@ describe("an undo", () => {
   test("says that etcd's quorum blocks it, and the printed override works", async () => {
     const { sim, declare } = await afterStop(withoutEtcd);
     const run = await sim.up(declare("original"));
-    expectStopped(run, [
-      "etcd-member-unhealthy",
-      { advice: { action: "edit-on-node", editedOn: "c1" } },
-    ]);
+    expectStopped(run, ["etcd-member-unhealthy", { advice: { action: "edit-on-node" } }]);
     expect(run.error).toContain("This blocks the way back: your edit has not been undone on c1.");
     expect(actionsOf(run)).not.toContain("go-back");
     await converge(sim, { allow: advisedSkips(run) });
