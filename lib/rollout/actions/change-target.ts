@@ -39,12 +39,12 @@ export interface ChangeTarget {
   readonly otherRepairs?: OtherRepairs;
 }
 
-/** The hostnames of the other nodes that the `repair` step has not finished. */
+/** The nodes that the `repair` step has not finished. */
 export interface OtherRepairs {
-  /** The nodes that the run has yet to revert or fix. */
+  /** The hostnames of the nodes that the run has yet to revert or fix. */
   readonly next: readonly string[];
   /** The nodes whose verdict is postponed. */
-  readonly postponed: readonly string[];
+  readonly postponed: readonly NodeRef[];
 }
 
 /** Determines a configured node's situation from an observation. */

@@ -27,7 +27,7 @@ function leftoversIn({ target, change, earlierLeftovers: earlier = [] }: Attempt
   const [{ active }, { config }] = [target.observedNode, change];
   const [removed, added] = [findLeftovers(active, config), findLeftovers(config, active)];
   const all = [...earlier, ...removed, ...added];
-  const remaining = stillLeft(earlier, active, config);
+  const remaining = [...stillLeft(earlier, active, config), ...removed];
   return all.length > 0 ? { earlier, removed, added, all, remaining } : undefined;
 }
 

@@ -25,11 +25,14 @@ export async function repairNodes(
     const batch = { ...approval.batch, id: `${approval.batch.id}/${hostname}` };
     return node ? { ...input, node, impact, approval: { ...approval, batch } } : [];
   });
-  const scope = { peers: approval.peers, isRepair: true };
-  const track = <T>({ node }: NodeStep, work: (tracked: Context) => Promise<T>) =>
-    trackNode(context, node.hostname, (tracked) =>
+  const postponed = new Set<NodeStep>();
+  const track = <T>(repair: NodeStep, work: (tracked: Context) => Promise<T>) => {
+    const lastNode = postponed.has(repair) ? undefined : approval.lastNode;
+    const scope = { peers: approval.peers, isRepair: true, lastNode };
+    return trackNode(context, repair.node.hostname, (tracked) =>
       haltingOnDamage(tracked, scope, () => work(tracked)),
     );
+  };
 
   // Reinstall all nodes before upgrading any. A reinstalled machine may boot an older Talos from
   // its disk, and its upgrade would be blocked while another node is in maintenance mode.
@@ -40,7 +43,6 @@ export async function repairNodes(
       if (await track(repair, (tracked) => installOnly(tracked, repair))) installed.add(repair);
   };
 
-  const postponed = new Set<NodeStep>();
   const finish = (repair: NodeStep) => {
     postponed.delete(repair);
     context.report({ type: "finished", hostname: repair.node.hostname, step: "repair" });
@@ -60,7 +62,7 @@ export async function repairNodes(
     const later = repairs.slice(index + 1).filter(({ impact }) => impact !== "none");
     const otherRepairs = {
       next: [...later.map(({ node }) => node.hostname), ...downgraded],
-      postponed: [...postponed].map(({ node }) => node.hostname),
+      postponed: [...postponed].map(({ node }) => node),
     };
     const outcome = await track(repair, (tracked) =>
       reconcileNode(tracked, { ...repair, otherRepairs }, installed.has(repair)),

@@ -121,7 +121,9 @@ function selectCause(
   if (awaitsMachine(stop) || (outage && membersIn(etcd, "empty").length > 0)) return {};
   // The `peers` gate does not need the etcd members of the nodes that it names.
   const needed = stop.code === "peer-down" ? [] : hostnamesOf(stop.nodes ?? []);
-  const needsRepair = (outage && prevents(outage)) || needed.some((each) => exited.includes(each));
+  // A member that has exited for an unknown reason may start again.
+  const stuck = exited.filter((each) => !hostnamesOf(membersIn(etcd, "failed")).includes(each));
+  const needsRepair = (outage && prevents(outage)) || needed.some((each) => stuck.includes(each));
   return { facts, remedies, needsRepair };
 }
 

@@ -4,7 +4,8 @@
  * because any of those nodes may be the cause.
  *
  * The node stays unverified meanwhile, so that no run succeeds until it has passed. It also keeps its
- * cordon, unless the next reboot needs its storage replicas. actions/repair.ts verifies it again.
+ * cordon, unless the next drain needs the node (`uncordonIfNeeded`). actions/repair.ts verifies
+ * the node again.
  */
 
 import { isDeepStrictEqual } from "node:util";
@@ -25,6 +26,9 @@ export interface FailingRepair {
   readonly faults: readonly Condition[];
   /** Whether the node runs the config and the image from before its unverified change. */
   readonly isAsBefore: boolean;
+  /** Whether the node was unverified before this verification and its change, if any. */
+  readonly wasUnverified: boolean;
+  readonly hasRebooted: boolean;
   /** The hostnames of the nodes that the run has yet to revert or fix. */
   readonly repairedNext: readonly string[];
 }
@@ -35,19 +39,24 @@ export interface FailingRepair {
  * @param baseline - It includes the change that is being verified.
  */
 export function mayPostpone(baseline: Baseline, repair: FailingRepair): boolean {
-  const { hostname, faults, isAsBefore, repairedNext } = repair;
+  const { hostname, faults, isAsBefore, wasUnverified, hasRebooted, repairedNext } = repair;
   const { isUndo, earlier } = describeLastChange(baseline, hostname);
-  // Some settings break connections for as long as the nodes differ, also on the way back.
+  const hasOtherSuspect = repairedNext.some((each) => changedNodesIn(baseline).includes(each));
+  // The change that stays on this node may be harmless, and only have revealed the fault.
+  if (wasUnverified && !isUndo && hasOtherSuspect && mayComeFromOtherNode(faults)) return true;
+
+  // Some settings break connections for as long as the nodes differ, also on the way back. But no
+  // further node reboots on that assumption, unless a probe had failed before.
+  const mayOnlyDiffer = isUndo && (!hasRebooted || baseline.awaitsProbes);
   const isExcused = (fault: Condition) =>
     isAsBefore ||
     isSingleFailedCheck(fault) ||
     keyOf(fault) in earlier ||
-    (isUndo && isConnectionTest(fault));
+    (mayOnlyDiffer && isConnectionTest(fault));
   if (faults.length === 0 || !withoutSideEffects(faults).every(isExcused)) return false;
 
   // Postpone this even at the last node, where a failure would roll the repair back.
   if (faults.every(isProbe)) return true;
-  const hasOtherSuspect = repairedNext.some((each) => changedNodesIn(baseline).includes(each));
   return hasOtherSuspect && (isUndo || isAsBefore || mayComeFromOtherNode(faults));
 }
 

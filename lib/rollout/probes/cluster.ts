@@ -32,6 +32,7 @@ import {
   listNodes,
   withApi,
 } from "../observe/kubernetes.ts";
+import { readyCondition } from "../observe/node-conditions.ts";
 import {
   allProbes,
   isOptional,
@@ -126,6 +127,9 @@ export function clusterProber(context: Context, peers: readonly NodeRef[], types
   const test = async (node: NodeRef, required: readonly ConditionType[] | undefined) => {
     const last = lastFaults.get(node);
     if (!required || last?.length === 0) return [];
+    // A user who accepts that a node is NotReady also accepts that it runs no test pod.
+    if (withoutAllowed([readyCondition(node, undefined)], allowedIn(context)).length === 0)
+      return [];
     const probed = await attempt(readProbedNode(context, node, peers));
     if (probed instanceof RetryableError)
       return withoutAllowed([unansweredBy(node, probed.message)], allowedIn(context));

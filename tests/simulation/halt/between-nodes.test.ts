@@ -47,6 +47,16 @@ async function afterStop(fields?: Partial<CutOff>) {
 const withBadValue = ({ cluster }: Simulation) =>
   cluster.machines.filter(hasBadValue).map(({ hostname }) => hostname);
 
+const jumboFrames = [
+  { apiVersion: "v1alpha1", kind: "LinkConfig", name: "eth0", mtu: 9000 },
+  { apiVersion: "v1alpha1", kind: "DHCPv4Config", name: "eth0" },
+];
+const pinnedReplicas = {
+  replicas: 3,
+  pinnedBy: "volume" as const,
+  on: ["w1", "w2", "w3"],
+  budget: { maxUnavailable: 1 },
+};
 const notReady = { breaks: "readiness", causes: "c1", victims: "w" } as const;
 const withoutEtcd = {
   breaks: "etcd",
@@ -91,6 +101,69 @@ describe("an undo", () => {
       [true, true],
       [false, false],
     ]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["patch", ({ stack }) => stack.patch("kubelet", "w2")],
+    ["upgrade", ({ stack }) => Object.assign(stack, { talosVersion: "v1.14.3" })],
+  ])("of only the bad edit works, while the victim keeps a harmless %s", async (_, edit) => {
+    const { sim, declare } = await withBadEdit({ edited: "w1" });
+    edit(sim);
+    expect((await sim.up()).outcome).toBe("failed");
+    await converge(sim, declare("original"));
+  });
+
+  test("uncordons the victim if a disruption budget needs its pod", async () => {
+    const { sim, declare } = await withBadEdit({ edit: "upgrade", workers: 3 });
+    sim.cluster.workloads.add("StatefulSet", "queue", pinnedReplicas);
+    sim.wait(60);
+    expectFailed(await sim.up(), ["verification-failed", { nodes: ["w2"] }]);
+    await converge(sim, declare("original"));
+  });
+
+  test("never has more than two nodes cordoned", async () => {
+    const { sim, declare } = await afterStop({ edit: "upgrade", workers: 4, victims: "w4" });
+    sim.cluster.probePods.hasDns = () => false;
+    const counts = new Set<number>();
+    sim.onEveryCall(() =>
+      counts.add(sim.stack.nodes.filter((each) => sim.isCordoned(each.hostname)).length),
+    );
+    await sim.up(declare("original"));
+    expect([Math.max(...counts), withBadValue(sim)]).toEqual([2, []]);
+  });
+
+  test("removes a harmful rule before the drain that a harmless MTU needs", async () => {
+    const { sim, declare } = await withBadEdit({ workers: 3, causes: "none" });
+    sim.cluster.workloads.add("StatefulSet", "queue", {
+      ...pinnedReplicas,
+      failsOn: ({ hostname }) => hostname === "w2" && hasBadValue(sim.machine("w1")),
+    });
+    sim.wait(60);
+    for (const patch of jumboFrames) sim.stack.patch(patch, "w1");
+    expectFailed(await sim.up(), ["halted", "apps/queue"]);
+    await converge(sim, declare("original"));
+  });
+
+  test("that cuts off a rebooted node stops there, if the network has worked until then", async () => {
+    const { sim, declare } = await withBadEdit({ edit: "upgrade", workers: 3, causes: "none" });
+    await killUpAfter(sim, "drain w3");
+    const {
+      scheduler: { now },
+      probePods,
+    } = sim.cluster;
+    probePods.isCutOff = ({ bootedAt }) => bootedAt > now;
+    expectFailed(await sim.up(declare("original")), [
+      "verification-failed",
+      { override: whileNodesDiffer },
+    ]);
+    expect(withBadValue(sim)).toEqual(["c1", "w1"]);
+  });
+
+  test("says so if the cause may be on a paused node", async () => {
+    const { sim, declare } = await afterStop();
+    sim.stack.node("w1").paused = true;
+    const advice = { action: "unpause", hostnames: ["w1"] } as const;
+    expectFailed(await sim.up(declare("original")), ["verification-failed", { advice }]);
   });
 
   test("resumes if it is killed while a verdict is postponed", async () => {
@@ -154,16 +227,14 @@ describe("an undo", () => {
 
   test("reboots each node that keeps an MTU, although the first still fails afterwards", async () => {
     const sim = await smallCluster({ workers: 2 });
-    const link = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "eth0", mtu: 9000 };
-    const dhcp = { apiVersion: "v1alpha1", kind: "DHCPv4Config", name: "eth0" };
     sim.cluster.partitions.dnsHost = sim.machine("w1");
     sim.cluster.partitions.add({
       breaks: "traffic",
       cutsOff: ({ mtu }, victim) => mtu > 1500 && !victim.isControlPlane,
     });
-    for (const patch of [link, dhcp]) sim.stack.patch(patch, "w1", "w2");
+    for (const patch of jumboFrames) sim.stack.patch(patch, "w1", "w2");
     expectFailed(await sim.up(), ["rollback-failed", { nodes: ["w2"] }]);
-    for (const patch of [link, dhcp]) sim.stack.revert(patch);
+    for (const patch of jumboFrames) sim.stack.revert(patch);
     await converge(sim);
   });
 });
@@ -221,6 +292,20 @@ test("a rollout ends by probing the unchanged nodes, and the status then reports
   const { sim, stop } = await afterStop({ edited: "w1" });
   expectFailed(stop, ["halted", "w2: a new pod on it cannot resolve names"]);
   expect(await sim.status()).toMatchObject({ verdict: "different", rollout: "halted" });
+});
+
+test("the last probes only warn if an unchanged node has lost its registry", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("kubelet", "w1");
+  sim.after("applyConfig w1", () => sim.inject("pullFails", "c1"));
+  expect((await converge(sim)).log.join("\n")).toMatch(/after this rollout: c1: .*pull/);
+});
+
+test("the last probes leave out a node whose failure the user has accepted", async () => {
+  const sim = await smallCluster({ workers: 3 });
+  sim.stack.patch("kubelet", "w1", "w2");
+  sim.after("applyConfig w1", () => sim.inject("kubeletDown", "w3"));
+  await converge(sim, { allow: advisedSkips(await sim.up()) });
 });
 
 describe("the override for nodes that differ", () => {

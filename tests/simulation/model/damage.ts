@@ -199,7 +199,8 @@ export class Damage {
     const isProtected = (machine: Machine) =>
       (machine.isControlPlane && members.some((each) => !each.machine.etcd.value)) ||
       (storage.kind !== "none" && this.#rollout?.hasRebooted && storage.degraded.length > 0);
-    if (!isUndo || left.some(isProtected)) return;
+    if (!isUndo || left.some(isProtected) || run.declared.nodes.some(({ paused }) => paused))
+      return;
     for (const { hostname } of left)
       this.#report(`undo: the run stops before it reaches ${hostname}`);
   }

@@ -273,7 +273,6 @@ describe("the diagnosis of a wait", () => {
     ["diskError", "snap/db: input/output error", "replace the disk"],
     ["diskFull", "no space left on device", "Free some space"],
     ["damaged", "crc mismatch", "remove-node c3"],
-    ["other", "already in use", "etcd's log"],
   ] as const)("is that of the status, and ends the wait: %s", async (cause, error, cure) => {
     const { sim, run, seconds } = await upgradeWith((sim) => {
       sim.machine("c3").etcdDownCause = cause;
@@ -285,6 +284,15 @@ describe("the diagnosis of a wait", () => {
       for (const text of ["etcd cannot start on c3", error, cure]) expect(screen).toContain(text);
       expect(screen).not.toContain("firewall");
     }
+  });
+
+  test("does not end the wait for a member that exits for an unknown reason", async () => {
+    const { run } = await upgradeWith((sim) => {
+      sim.machine("c3").etcdDownCause = "other";
+      sim.injectFor(150, "etcdDown", "c3");
+    });
+    expect(run.log.join("\n")).toMatch(/waiting for .*cannot start on c3.*already in use/);
+    expect(run.outcome).toBe("succeeded");
   });
 
   test("is refreshed, so that a member that comes back damaged ends the wait", async () => {

@@ -45,7 +45,7 @@ test.each([
     { ...last, earlierRegressions: severitiesOf(since === "now" ? [] : [faults[name]]) },
   ];
   const repairedNext = next === "none" ? [] : [next];
-  const repair = { hostname: "w2", faults: [faults[name]], isAsBefore: false, repairedNext };
+  const repair = { hostname: "w2", faults: [faults[name]], isAsBefore: false, wasUnverified: false, hasRebooted: false, repairedNext };
   expect(mayPostpone({ ...emptyBaseline(0), changes }, repair)).toBe(expected);
 });
 
