@@ -82,6 +82,10 @@ describe.each<[string, Partial<CutOff>]>([
     "an upgrade after which a rebooted node is NotReady",
     { ...notReady, edit: "upgrade", isLate: true },
   ],
+  [
+    "an upgrade after which a rebooted member cannot connect to etcd",
+    { ...withoutEtcd, breaks: "etcd link", edit: "upgrade" },
+  ],
 ])("%s", (_, fields) => {
   test.each(["original", "fixed"] as const)("ends in one run with the %s value", async (state) => {
     const { sim, declare } = await afterStop(fields);
