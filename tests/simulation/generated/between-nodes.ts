@@ -4,10 +4,12 @@
  */
 
 import * as fc from "fast-check";
+import { whileNodesDiffer } from "../../../lib/config/overrides.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Partition } from "../model/partitions.ts";
 import { type Setup, Simulation } from "../simulation.ts";
 import { downgradesFrom } from "../support/stack.ts";
+import { oneRunNamesOf } from "../support/stops.ts";
 import { type Rollout, upWithKill } from "./rollouts.ts";
 
 /** The value of the edited setting, or the patch version of Talos, in each state of the files. */
@@ -136,7 +138,14 @@ export async function playCutOff(sim: Simulation, story: CutOff): Promise<string
     if (outcome === "succeeded") return "between nodes, completed without an undo";
   }
 
-  const { outcome, error, stops } = await sim.up(declareValue(sim, story, "original"));
+  const hasWorked = !sim.cluster.partitions.isAnyInEffect;
+  const { allow = [] } = declareValue(sim, story, "original");
+  const first = await sim.up({ allow });
+  // If the nodes only begin to differ on the way back, the printed override has to complete it.
+  const needsOverride = hasWorked && oneRunNamesOf(first).includes(whileNodesDiffer);
+  const { outcome, error, stops } = needsOverride
+    ? await sim.up({ allow: [...allow, whileNodesDiffer] })
+    : first;
   // The oracle has checked that only quorum or data can have been the reason.
   if (stops.some(({ undoing }) => undoing?.blockedAt)) return "between nodes, the undo is blocked";
   sim.assert(outcome === "succeeded", `everyday: an undo stops: ${error}`);

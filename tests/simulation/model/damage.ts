@@ -186,7 +186,9 @@ export class Damage {
    */
   onFailure(run: Run): void {
     const { partitions, members, storage } = this.#cluster;
-    if (!partitions.isAnyInEffect) return;
+    // An undo may stop if its own reboot has brought the fault.
+    const isOwnFault = partitions.inEffectSince > run.startedAt && this.#rollout?.hasRebooted;
+    if (!partitions.isAnyInEffect || isOwnFault) return;
     const originals = [...(this.#rollout?.originals ?? [])];
     const isUndo = originals.every(([machine, old]) =>
       declaredStepsOf(run, machine).every(

@@ -21,6 +21,8 @@ export interface Partition {
 export class Partitions {
   /** The machine that runs the DNS pods. Without one, each machine has its own. */
   dnsHost: Machine | undefined;
+  /** Since when a machine has been cut off. `Infinity` while none is. */
+  inEffectSince = Infinity;
   readonly #cluster: Cluster;
   /** For each partition, how often each kubelet had started when it was last unaffected. */
   readonly #starts = new Map<Partition, Map<Machine, number>>();
@@ -40,6 +42,8 @@ export class Partitions {
       for (const victim of machines)
         if (!machines.some((cause) => cause !== victim && cutsOff(cause, victim)))
           starts.set(victim, victim.starts.kubelet);
+    const since = Math.min(this.inEffectSince, this.#cluster.scheduler.now);
+    this.inEffectSince = this.isAnyInEffect ? since : Infinity;
   }
 
   /** Whether one of these machines has cut the victim off. */
