@@ -42,6 +42,7 @@ export const describeLeftovers = (leftovers: readonly Leftover[]) =>
 
 /** Lists the settings of `before` that stay in effect if `after` is applied without a reboot. */
 export function findLeftovers(before: string, after: string): Leftover[] {
+  if (before === after) return [];
   const settings = lastingSettingsIn(before).flatMap(({ isDefault, ...setting }) =>
     isDefault ? [] : setting,
   );

@@ -1,5 +1,18 @@
 import type { Setting } from "./row.ts";
 
+/** The documents that create a link. */
+const createdLinkKinds = [
+  "BondConfig",
+  "BridgeConfig",
+  "DummyLinkConfig",
+  "MacVLANConfig",
+  "VethConfig",
+  "VLANConfig",
+  "VRFConfig",
+  "VXLANConfig",
+  "WireguardConfig",
+];
+
 /** The rows for the machine's network. */
 export const networkRows = {
   network: {
@@ -60,21 +73,7 @@ export const networkRows = {
     document: "DHCP*",
   },
   // DHCP runs on each physical link that is not configured, until a config has any of these.
-  endsDefaultDhcp: {
-    document: [
-      "BondConfig",
-      "BridgeConfig",
-      "DHCP*",
-      "DummyLinkConfig",
-      "LinkConfig",
-      "MacVLANConfig",
-      "VethConfig",
-      "VLANConfig",
-      "VRFConfig",
-      "VXLANConfig",
-      "WireguardConfig",
-    ],
-  },
+  endsDefaultDhcp: { document: ["DHCP*", "LinkConfig", ...createdLinkKinds] },
   // Addresses that do not connect a node to its network.
   localAddresses: {
     document: [
@@ -89,19 +88,7 @@ export const networkRows = {
   // These configure a link that has to exist. Each is named after it.
   configuredLinks: { document: ["LinkConfig.name", "DHCP*.name", "EthernetConfig.name"] },
   // Talos deletes such a link when its document is removed.
-  createdLinks: {
-    document: [
-      "BondConfig",
-      "BridgeConfig",
-      "DummyLinkConfig",
-      "MacVLANConfig",
-      "VethConfig",
-      "VLANConfig",
-      "VRFConfig",
-      "VXLANConfig",
-      "WireguardConfig",
-    ],
-  },
+  createdLinks: { document: createdLinkKinds },
   bondMembers: {
     legacy: [
       "machine.network.interfaces.bond.interfaces",

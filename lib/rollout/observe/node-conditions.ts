@@ -7,6 +7,7 @@ import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import type { IneffectiveSetting } from "../../machine-config/os-settings.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import { crashMemorySeconds } from "../../util/crash-loop.ts";
+import { isSingleFailedCheck } from "../health/between-nodes.ts";
 import type { Fault } from "../model/conditions.ts";
 import {
   type Condition,
@@ -132,8 +133,8 @@ function serviceFault(service: Service, isBooting: boolean): Fault {
 export const briefFailureSeconds = 25;
 
 /** Whether a fault may be a single failed health check of a service or a static pod. */
-export const mayBeBrief = ({ type, reason }: Condition) =>
-  reason === "JustFailed" || (type === "StaticPodReady" && reason === "NotReady");
+export const mayBeBrief = (fault: Condition) =>
+  isSingleFailedCheck(fault) || (fault.type === "StaticPodReady" && fault.reason === "NotReady");
 
 const hasEnded = (state: string) => state === "Finished" || state === "Skipped";
 

@@ -74,7 +74,7 @@ export interface Symptoms extends EtcdSymptoms {
 export const membersIn = (etcd: EtcdSymptoms | undefined, ...states: MemberState[]) =>
   etcd?.members.filter(({ state }) => states.includes(state)) ?? [];
 
-/** The states of a member whose etcd has exited, and does not start again without a repair. */
+/** The states of a member whose etcd has exited. Only a `failed` one may start again by itself. */
 export const exitedStates = ["damaged", "disk full", "disk error", "failed"] as const;
 
 /** How long etcd may take to find its peers. After a power cut, real Talos has needed 65 s. */
