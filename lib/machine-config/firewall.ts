@@ -15,6 +15,7 @@ export interface Port {
 }
 
 interface Rule {
+  readonly name?: string;
   readonly portSelector?: { readonly protocol?: string; readonly ports?: readonly unknown[] };
   readonly ingress?: readonly { readonly subnet?: string; readonly except?: string }[];
 }
@@ -25,6 +26,8 @@ export type Access =
   | {
       readonly from: "subnets";
       readonly subnets: readonly string[];
+      /** The names of the rules that cover the port. */
+      readonly rules: readonly string[];
       admits(address: string): boolean;
     };
 
@@ -45,7 +48,8 @@ export function accessTo(config: string, port: Port): Access {
   const subnets = rules.flatMap(({ ingress = [] }) =>
     ingress.flatMap(({ subnet }) => subnet ?? []),
   );
-  return { from: "subnets", subnets: [...new Set(subnets)], admits };
+  const names = rules.flatMap(({ name }) => name ?? []);
+  return { from: "subnets", subnets: [...new Set(subnets)], rules: names, admits };
 }
 
 function covers({ portSelector }: Rule, { protocol, number }: Port): boolean {

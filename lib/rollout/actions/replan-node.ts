@@ -13,8 +13,9 @@ import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model
 import { exceeds, impactOf, type Phase } from "../model/plan.ts";
 import type { NodeApproval } from "../model/step.ts";
 import { waitFor } from "../model/wait.ts";
-import { type Observed, type ObservedNode, observe } from "../observe/observe.ts";
+import { nodeObjectOf, type Observed, type ObservedNode, observe } from "../observe/observe.ts";
 import { findOutdatedKubernetes } from "../observe/running.ts";
+import { seemsBlocked } from "../plan/blocked-port.ts";
 import { type NodePlan, planNode, type Task } from "../plan/node.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
 import type { OtherRepairs } from "./change-target.ts";
@@ -70,6 +71,7 @@ function awaitAnswer(context: Context, step: NodeStep) {
     : [];
   let hasWaited = false;
   let observedNode: ObservedNode | undefined;
+  let isBlocked = false;
 
   return waitFor(
     context,
@@ -78,6 +80,9 @@ function awaitAnswer(context: Context, step: NodeStep) {
       const observed = await observe(context, [step.node, ...peers]);
       rememberWorking(context, observed);
       observedNode = observed.nodes.get(hostname);
+      isBlocked =
+        observedNode?.state === "unreachable" &&
+        seemsBlocked(step.node, observedNode, nodeObjectOf(observed, step.node));
       if (observedNode?.state === "unreachable") {
         if (observedNode.movedTo)
           throw new StopError(absenceStopOf([{ ...observedNode, node: step.node }]));
@@ -94,6 +99,8 @@ function awaitAnswer(context: Context, step: NodeStep) {
     },
     { code: "node-absent", nodes: [step.node] },
   ).catch((error) => {
+    if (error instanceof TimeoutError && isBlocked)
+      throw new TimeoutError({ ...error.stop, blocked: [hostname] });
     // A node that answers at another address needs other advice than one that is absent.
     if (
       error instanceof TimeoutError &&

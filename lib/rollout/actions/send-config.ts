@@ -14,6 +14,8 @@ import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
 import { StopError } from "../stop/error.ts";
+import type { Stop } from "../stop/stop.ts";
+import { describeNewTalosRules } from "../validation/firewall.ts";
 
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;
@@ -173,7 +175,10 @@ export async function applyWithTry(
   const fact = sendError
     ? `it did not acknowledge the new config (${sendError.message})`
     : "it was unreachable with the new config";
-  return { stop: { code: "config-reverted", nodes: [node], facts: [fact] } };
+  const stop: Stop = { code: "config-reverted", nodes: [node], facts: [fact] };
+  const rules = describeNewTalosRules(node, previous, config);
+  if (!rules) return { stop };
+  return { stop: { ...stop, facts: [fact, rules], remedies: [{ action: "open-port" }] } };
 }
 
 function waitForTryToEnd(context: Context, node: NodeRef, config: string, trySeconds: number) {

@@ -14,6 +14,7 @@ import { findMissingQuorum } from "../observe/etcd-rules.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { findMachine } from "../observe/observe.ts";
 import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
+import { seemsBlocked } from "../plan/blocked-port.ts";
 import { adviseOnLockOut } from "../plan/lost-data.ts";
 import { bringBack, correctAddress } from "../stop/catalog.ts";
 import { factsOf } from "../stop/error.ts";
@@ -25,6 +26,8 @@ export interface AbsentNode extends UnreachableNode {
   readonly node: NodeRef;
   /** The advice for the case that the rollout's own change has cut the node off. */
   readonly lockOut?: readonly Remedy[];
+  /** The result of `seemsBlocked`. */
+  readonly isBlocked?: boolean;
 }
 
 /** Lists those of these nodes that do not answer, each with its likely cause. */
@@ -40,13 +43,18 @@ export async function findAbsentNodes(
     const absence = { ...(await explainUnreachable(context, node, machine, kubeNode)), node };
     if (!kubeNode || absence.answersAt || absence.isRestarting) return absence;
     const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
-    return { ...absence, lockOut: adviseOnLockOut(node, kubeNode, baseline) };
+    const isBlocked = seemsBlocked(node, absence, kubeNode);
+    return { ...absence, isBlocked, lockOut: adviseOnLockOut(node, kubeNode, baseline) };
   };
   return (await pMap(nodes, read, { concurrency: 8 })).flat();
 }
 
-export const describeAbsence = ({ node, reason }: AbsentNode) =>
-  `${nameOf(node)} is unreachable (${reason})`;
+export const describeAbsence = ({ node, reason, isBlocked }: AbsentNode) =>
+  `${nameOf(node)} is unreachable (${reason})${isBlocked ? ", although its Node is Ready" : ""}`;
+
+/** Returns the value for a stop's `blocked`. */
+export const blockedAmong = (absent: readonly AbsentNode[]) =>
+  absent.filter(({ isBlocked }) => isBlocked).map(({ node }) => node.hostname);
 
 /** Builds the `Stop` for nodes that do not answer, with the advice that ends each absence. */
 export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
@@ -54,6 +62,7 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
   return {
     code: "unreachable",
     nodes: absent.map(({ node }) => node),
+    blocked: blockedAmong(absent),
     facts: absent.map(({ node, reason }) =>
       absent.length > 1 ? `${node.hostname}: ${reason}` : reason,
     ),
@@ -114,6 +123,7 @@ export async function withAbsentNodes(
   const lockOuts = absent.flatMap(({ lockOut = [] }) => lockOut);
   return {
     ...stop,
+    blocked: blockedAmong(absent),
     facts: [...facts, ...further.map(describeAbsence)],
     remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? []), ...lockOuts],
   };

@@ -38,6 +38,7 @@ import type { Stop } from "../stop/stop.ts";
 import {
   type AbsentNode,
   absenceStopOf,
+  blockedAmong,
   describeAbsence,
   findAbsentNodes,
 } from "./absent-nodes.ts";
@@ -138,6 +139,7 @@ async function findAbsenceStops(
       : {
           code: isNeededMember ? "no-answer" : "node-absent",
           nodes: [node],
+          blocked: blockedAmong([absence]),
           facts: [describeAbsence(absence)],
           remedies: absence.lockOut,
         };

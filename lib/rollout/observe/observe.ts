@@ -197,7 +197,8 @@ export async function identify(
   const probe = knownProbe ?? (await talos.probe(address));
   if (probe === "unreachable") {
     const proxy = talos.proxyTo?.(address);
-    return unreachable(`no answer on port 50000${proxy ? ` through the proxy ${proxy}` : ""}`);
+    const reason = `no answer on port 50000${proxy ? ` through the proxy ${proxy}` : ""}`;
+    return { state: "unreachable", reason, isSilent: true };
   }
 
   // A machine can get its first config between any two calls, and then rejects unauthenticated

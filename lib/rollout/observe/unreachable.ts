@@ -9,6 +9,8 @@ import { internalAddressesOf } from "./kubernetes.ts";
 export interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
+  /** Set if no connection to its Talos API could be made at all. */
+  readonly isSilent?: true;
   /** Whether the machine has said that it is on its way up, or is rebooting. */
   readonly isRestarting?: true;
   /** Another address at which the node answers. Such a node never has to be erased. */

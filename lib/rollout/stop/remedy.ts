@@ -69,6 +69,8 @@ export type Remedy =
   | { readonly action: "repair"; readonly instruction: string }
   /** Check the connection, the power and the boot medium of nodes that do not answer. */
   | ({ readonly action: "bring-back" } & OfNodes)
+  /** Let this computer connect to the Talos API of nodes that run. */
+  | { readonly action: "open-port" }
   | ({ readonly action: "check-boot-order" } & OfNodes)
   | ({ readonly action: "uncordon" } & OfNodes)
   | ({ readonly action: "edit-on-node" } & OfNodes)
@@ -140,6 +142,7 @@ const actionsByRisk = [
   "run-again",
   "wait",
   // Repair something by hand.
+  "open-port",
   "bring-back",
   "check-boot-order",
   "uncordon",

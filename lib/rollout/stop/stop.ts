@@ -9,6 +9,7 @@
  * 4. No remedy pauses or removes a running node that the rollout may have broken. Without that node,
  *    nothing would keep the change from the next node.
  * 5. No bypass is offered against a storage system's refusal.
+ * 6. No remedy treats a worker as switched off or lost while its Node is Ready.
  */
 
 import { abbreviate } from "../../util/strings.ts";
@@ -64,6 +65,8 @@ export interface Stop {
   readonly changed?: readonly NodeChanged[];
   /** The hostnames of the nodes whose fault or absence the rollout may have caused. */
   readonly suspects?: readonly string[];
+  /** The hostnames of the workers that run, but do not answer (plan/blocked-port.ts). */
+  readonly blocked?: readonly string[];
   /** The hostnames of the etcd members whose fault is known, so that no firewall is suspected. */
   readonly diagnosed?: readonly string[];
 }
@@ -82,13 +85,21 @@ export function kindOf({ code, nodes = [], about = "" }: Stop): StopKind {
 
 /** Lists what the user can do, the safest remedy first. */
 export function remediesOf(stop: Stop): Remedy[] {
-  const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])].flatMap((remedy) =>
-    adaptToRollout(remedy, stop),
-  );
+  const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])]
+    .flatMap((remedy) => adaptToBlocked(remedy, stop))
+    .flatMap((remedy) => adaptToRollout(remedy, stop));
   if (stop.mayClear) remedies.unshift({ action: "wait" });
   if (remedies.every(isBypass))
     remedies.push({ action: "repair", instruction: "Fix the problem shown above." });
   return orderRemedies(remedies).filter((each) => !(stop.isRefusedByStorage && isBypass(each)));
+}
+
+/** Replaces the advice for absent nodes, as far as it is about workers that are known to run. */
+function adaptToBlocked(remedy: Remedy, { blocked = [] }: Stop): Remedy[] {
+  if (remedy.action !== "bring-back" && remedy.action !== "give-up") return [remedy];
+  const hostnames = remedy.hostnames.filter((hostname) => !blocked.includes(hostname));
+  if (hostnames.length === remedy.hostnames.length) return [remedy];
+  return [{ action: "open-port" }, ...(hostnames.length > 0 ? [{ ...remedy, hostnames }] : [])];
 }
 
 /** Extends a remedy, or drops one that would do harm or cannot help, given what the stop knows. */

@@ -143,9 +143,8 @@ function checkOwnAccess({ node, active, config }: ConfigEdit): Finding[] {
     );
 
   // Warn only for a first config. Try mode reverts any later config that locks phoebe out.
-  const access = accessTo(config, talosApi);
-  const everywhere = isIPv6(node.address) ? "::/0" : "0.0.0.0/0";
-  if (active || access.from !== "subnets" || access.subnets.includes(everywhere)) return refusals;
+  const access = limitedTalosAccess(node, config);
+  if (active || !access) return refusals;
   return [
     ...refusals,
     warning(
@@ -155,6 +154,26 @@ function checkOwnAccess({ node, active, config }: ConfigEdit): Finding[] {
       ),
     ),
   ];
+}
+
+/** Returns who may connect to a node's Talos API, if only some subnets may. */
+function limitedTalosAccess({ address }: NodeRef, config: string) {
+  const access = accessTo(config, talosApi);
+  const everywhere = isIPv6(address) ? "::/0" : "0.0.0.0/0";
+  return access.from === "subnets" && !access.subnets.includes(everywhere) ? access : undefined;
+}
+
+/**
+ * Describes the firewall rules that may have locked this computer out of a node. Undefined unless
+ * the new config takes the Talos API away from a source that had it.
+ */
+export function describeNewTalosRules(node: NodeRef, previous: string, config: string) {
+  const [before, after] = [limitedTalosAccess(node, previous), limitedTalosAccess(node, config)];
+  if (!after || before?.subnets.every((subnet) => after.subnets.includes(subnet))) return undefined;
+  return (
+    `that config admits only ${after.subnets.join(", ")} to port ${talosApi.number} ` +
+    `(NetworkRuleConfig ${after.rules.join(", ")})`
+  );
 }
 
 const isAmong = (nodes: Nodes, { node }: NodeConfigs) => nodes === "all" || nodes === node.role;

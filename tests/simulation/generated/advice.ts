@@ -52,6 +52,7 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "wait":
       return () => sim.wait(300);
     case "bring-back":
+    case "open-port":
     case "repair":
       return () => sim.heal();
     // The scenarios prepare wiped machines before they follow any advice.
@@ -303,7 +304,7 @@ export interface Ending {
   readonly remedies: readonly string[];
 }
 
-const withoutEdit: readonly Action[] = ["run-again", "wait", "bring-back", "repair"];
+const withoutEdit: readonly Action[] = ["run-again", "wait", "bring-back", "open-port", "repair"];
 
 /** After this many remedies, the user has seen that they work, and need not get to the end. */
 const maxRemedies = 6;
