@@ -151,6 +151,21 @@ const network = {
   },
   "virtual-ip-removal": {
     against: "Removing a virtual IP that nodes use as the cluster's endpoint",
+    override: {
+      scope: "run",
+      subject: "",
+      risk: "takes the endpoint down unless a Service or a load balancer has taken its address over",
+    },
+  },
+  "dual-stack": {
+    against:
+      "Appending a second IP family to the pod or Service subnets of a running cluster, or " +
+      "removing it while phoebe cannot tell whether that undoes the rollout",
+    override: {
+      scope: "run",
+      subject: "",
+      risk: "is untested and can break the cluster's network in ways that an undo does not repair",
+    },
   },
   "new-endpoint": {
     against: "Moving the cluster's endpoint to a host that your computer cannot reach",
@@ -194,7 +209,7 @@ const settings = {
     against: "Running API servers that cannot decrypt what the others write",
   },
   "control-plane-mismatch": {
-    against: "Adding a control plane node whose cluster-wide settings differ from the others'",
+    against: "Giving a control plane node cluster-wide settings that differ from the others'",
   },
   "volume-keys": { against: "Replacing all keys of an encrypted volume at once" },
   "volume-format": { against: "Changing the filesystem or the encryption of an existing volume" },

@@ -308,7 +308,11 @@ export class MachineConfig {
       network: JSON.stringify([machine.network, rules, this.ofKind("BlackholeRouteConfig")]),
       boot: JSON.stringify([machine.env ?? {}, machine.files, etcd?.extraArgs ?? {}]),
       volumes: JSON.stringify(this.ofKind("UserVolumeConfig")),
-      immutable: JSON.stringify([machine.type, cluster.network, cluster.serviceAccount]),
+      // Of each list of subnets, only the first can never change.
+      immutable: JSON.stringify(
+        [machine.type, cluster.network, cluster.serviceAccount],
+        (key, value) => (/^(pod|service)Subnets$/.test(key) ? value?.[0] : value),
+      ),
     };
     this.breaks = {
       apiServer:
