@@ -154,7 +154,7 @@ const network = {
     override: {
       scope: "run",
       subject: "",
-      risk: "takes the endpoint down unless a Service or a load balancer has taken its address over",
+      risk: "takes the endpoint down unless something else, such as a Service, has its address",
     },
   },
   "dual-stack": {

@@ -159,7 +159,7 @@ test("the node that is disrupted is not among the other nodes", async () => {
 });
 
 test.each([
-  ["does not answer", "is unreachable", "give-up"],
+  ["does not answer", "is unreachable", "open-port"],
   ["has lost its disk", "is in maintenance mode", "check-boot-order"],
 ])("the stop for a node that %s says that it %s, and advises %s", async (state, fact, action) => {
   const sim = await smallCluster({ workers: 2 });
@@ -169,7 +169,9 @@ test.each([
   const run = await sim.reboot("w1");
   expectFailed(run, ["peer-down", `w2 (192.0.2.22) ${fact}`]);
   const advice = run.remedies.map((step) => step.action);
-  expect(advice.filter((each) => /give-up|console|boot-order/.test(each))).toEqual([action]);
+  expect(advice.filter((each) => /open-port|give-up|console|boot-order/.test(each))).toEqual([
+    action,
+  ]);
 });
 
 describe("another worker's kubelet", () => {

@@ -6,7 +6,7 @@ import { converge, expectFailed, expectRefused, smallCluster } from "../support/
 
 const allow = ["check/virtual-ip-removal"];
 
-test("with its override, the virtual IP gives way to a Service that the workers use too", async () => {
+test("with its override, the virtual IP gives way to a Service, also for the workers", async () => {
   const sim = await smallCluster({ controlPlane: 3, workers: 1 });
   const service = { name: "api", ip: virtualIp, answers: () => true, hasReadyPod: () => true };
   sim.cluster.loadBalancers.push(service);
