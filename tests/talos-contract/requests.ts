@@ -32,6 +32,7 @@ export function authenticatedRequests(
     services: () => talos.services(address),
     serviceStarts: () => talos.serviceStarts(address),
     validateConfig: () => talos.validateConfig(address, machineConfig),
+    dhcpServers: () => talos.dhcpServers(address),
     timeServerError: () => talos.timeServerError(address),
     platform: () => talos.platform(address),
     usesSecureBoot: () => talos.usesSecureBoot(address),

@@ -7,7 +7,7 @@ import { minorOf } from "../../util/versions.ts";
 import type { Credentials } from "../credentials.ts";
 import { describeProxy, proxyFor } from "../net/proxy.ts";
 import { inspectTls, isTlsError, tlsOptionsOf } from "../net/sockets.ts";
-import type { Disk, MachineFacts, MachineStatus, NetworkLink, Probe } from "./api.ts";
+import type { DhcpServer, Disk, MachineFacts, MachineStatus, NetworkLink, Probe } from "./api.ts";
 import {
   type OsSettingKind,
   readApiServerState,
@@ -158,6 +158,20 @@ export class TalosReader {
     required(servers.length > 0, "time server");
     const errors = await Promise.all(servers.map(query));
     return errors.includes(undefined) ? undefined : errors[0];
+  }
+
+  async dhcpServers(address: string) {
+    // Talos 1.14 has deprecated `dnsServers` in favor of `nameServers`.
+    type Spec = { nameServers?: { addr: string }[]; dnsServers?: string[]; timeServers?: string[] };
+    const read = async (kind: DhcpServer["kind"], type: ResourceType) =>
+      (await this.api.get<Spec>(address, type)).flatMap(({ metadata, spec }) => {
+        const [, link] = /^dhcp[46]\/(.+)\//.exec(metadata.id) ?? [];
+        const servers =
+          spec.nameServers?.map(({ addr }) => addr) ?? spec.dnsServers ?? spec.timeServers ?? [];
+        return link ? servers.map((server) => ({ kind, address: server, link })) : [];
+      });
+    const lists = [read("name server", "resolverspecs"), read("time server", "timeserverspecs")];
+    return (await Promise.all(lists)).flat();
   }
 
   async platform(address: string) {

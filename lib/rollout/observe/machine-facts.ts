@@ -3,16 +3,18 @@
  * evaluates the selectors of the machine's config against what it has read.
  */
 
-import type { MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
+import type { DhcpServer, MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
 import { overlayIn } from "../../machine-config/image-traits.ts";
 import { selectDisks } from "../../machine-config/install-disk.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
+import { enablesDhcp } from "../../machine-config/network.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import { volumeLayoutIn } from "../../machine-config/volume-layout.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import { orUnknown } from "../model/wait.ts";
 import type { InstallDisks } from "./install-disk.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
@@ -20,6 +22,8 @@ export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses
   readonly linkUses: readonly LinkUse[];
   /** The config that the machine runs, and how that config uses the links. Absent if it is blank. */
   readonly active?: { readonly config: string; readonly linkUses: readonly LinkUse[] };
+  /** Read for a running machine if its new config does not ask for DHCP. Absent if that fails. */
+  readonly dhcpServers?: readonly DhcpServer[];
 }
 
 /** A machine's facts, compared with its config. */
@@ -91,5 +95,8 @@ export async function readEditedNetwork(
     usesWithoutLogical.some(({ name, missing }) => name === link.id && !missing.includes(name));
   const lasting = links.filter((link) => !isCreated(link));
   const linkUses = await findLinkUses(declared, lasting);
-  return { links, addresses, linkUses, active: { config: active, linkUses: before } };
+  const dhcpServers = enablesDhcp(declared)
+    ? undefined
+    : await orUnknown(talos.dhcpServers(address));
+  return { links, addresses, linkUses, dhcpServers, active: { config: active, linkUses: before } };
 }

@@ -29,6 +29,7 @@ import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
 import type { ConfiguredNode, ObservedNode } from "../observe/observe.ts";
 import { edit, repair } from "../stop/remedy.ts";
+import { warnOfLostDhcpServers } from "./dhcp.ts";
 import { checkOverlay } from "./image-fit.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
@@ -54,6 +55,7 @@ export function checkMachineFit(
   const ofNetwork = [...checkLinks(node, network), ...checkAddresses(node, network)];
   return [
     ...(isUncertain ? asWarnings(ofNetwork) : ofNetwork),
+    ...warnOfLostDhcpServers(node, network),
     ...(isBlank ? checkInstallation(node, machine, inputs) : []),
   ];
 }

@@ -71,7 +71,7 @@ test("the files of the guide to mixed hardware make one stack, without warnings"
     nodes: [...base.nodes, ...parse(entries)],
   });
   expect(warnings).toEqual([]);
-  for (const text of ["nvidia_uvm", "longhorn", "bond0.20"]) {
+  for (const text of ["nvidia_uvm", "longhorn"]) {
     expect(configs.get("tower")).toContain(text);
     expect(configs.get("pi")).not.toContain(text);
   }

@@ -2,6 +2,7 @@
 
 import type {
   ApplyOptions,
+  DhcpServer,
   Image,
   KubernetesUpgrade,
   ResetOptions,
@@ -123,6 +124,11 @@ class FakeTalosQueries implements TalosQueries {
 
   services(address: string) {
     return this.query("services", address, (machine) => status.servicesOf(machine, this.cluster));
+  }
+
+  /** The model's DHCP server hands out only addresses. */
+  dhcpServers(address: string) {
+    return this.query("dhcpServers", address, (): DhcpServer[] => []);
   }
 
   timeServerError(address: string) {

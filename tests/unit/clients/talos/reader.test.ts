@@ -409,3 +409,22 @@ describe("line breaks in a node's answer", () => {
     ]);
   });
 });
+
+test("the servers from DHCP are told from those of other sources", async () => {
+  serve(
+    resources("resolverspecs", {
+      "default/resolvers": { dnsServers: ["1.1.1.1"] },
+      "dhcp4/eth0/resolvers": { dnsServers: [], nameServers: [{ addr: "192.0.2.1" }] },
+      "dhcp6/bond0.20/resolvers": { dnsServers: ["2001:db8::1"] },
+    }),
+    resources("timeserverspecs", {
+      "configuration/timeservers": { timeServers: ["time.example.com"] },
+      "dhcp4/eth0/timeservers": { timeServers: ["192.0.2.2"] },
+    }),
+  );
+  expect(await talos.dhcpServers(c1)).toEqual([
+    { kind: "name server", address: "192.0.2.1", link: "eth0" },
+    { kind: "name server", address: "2001:db8::1", link: "bond0.20" },
+    { kind: "time server", address: "192.0.2.2", link: "eth0" },
+  ]);
+});
