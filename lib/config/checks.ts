@@ -124,7 +124,7 @@ const network = {
   },
   "node-move": { against: "Changing the `address` of a node that still runs at its old address" },
   "lost-address": {
-    against: "Replacing the address at which a running node is reached",
+    against: "Removing the address at which a running node, or the cluster's endpoint, is reached",
     override: { scope: "run", subject: "<node>", risk: "can make the node unreachable" },
   },
   "no-address": {

@@ -5,10 +5,9 @@
  * @see link_spec.go and ethernet_spec.go in Talos's controllers/network, and kernel_module_spec.go
  *   and kernel_param_spec.go in controllers/runtime
  */
-import { createHash } from "node:crypto";
 import { diffTrees } from "../util/diff.ts";
 import { stringsIn, valueAt } from "../util/values.ts";
-import { isLogical, listAt, nameIn } from "./links.ts";
+import { isLogical, linkIdOf, listAt, nameIn } from "./links.ts";
 import { osSettingsIn } from "./os-settings.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
@@ -23,11 +22,6 @@ export interface Leftover {
   readonly isCreated?: boolean;
 }
 
-/** Identifies a link by its name or its selector. A selector may hold a secret reference's value. */
-const linkIdOf = (link: unknown = "") =>
-  typeof link === "string"
-    ? link
-    : `#${createHash("sha256").update(JSON.stringify(link)).digest("hex").slice(0, 6)}`;
 const isSelected = (link: string) => link.startsWith("#");
 
 /** Such as `mtu of eth0, module zfs`. */
@@ -74,6 +68,10 @@ export function stillLeft(leftovers: readonly Leftover[], before: string, after:
     return !added.some((to) => hasMovedTo(to, each));
   });
 }
+
+/** Whether a config gives any link another MTU than the usual one. */
+export const setsMtu = (config: string) =>
+  lastingSettingsIn(config).some(({ key, isDefault }) => key === "mtu" && !isDefault);
 
 const has = (settings: readonly Leftover[], { key, link }: Leftover) =>
   settings.some((each) => each.key === key && each.link === link);

@@ -4,6 +4,7 @@
  *
  * @see link_alias_config.go and device_config.go in Talos's controllers/network
  */
+import { createHash } from "node:crypto";
 import type { NetworkLink } from "../clients/talos/api.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { isMapping, stringsIn, valueAt } from "../util/values.ts";
@@ -24,17 +25,20 @@ export interface LinkUse {
    * needs none or phoebe cannot tell.
    */
   readonly carriers: readonly NetworkLink[] | undefined;
-  /** The names and selectors, its own or its members', for which the machine has no link. */
+  /** The names and selectors, its own or its members', that have to match a link of the machine. */
+  readonly cards: readonly string[];
+  /** Those of `cards` for which the machine has no link. */
   readonly missing: readonly string[];
 }
 
-type Resolved = Pick<LinkUse, "carriers" | "missing">;
+type Resolved = Pick<LinkUse, "carriers" | "cards" | "missing">;
 type Resolver = (name: string) => Resolved;
 
-const unknown: Resolved = { carriers: undefined, missing: [] };
+const unknown: Resolved = { carriers: undefined, cards: [], missing: [] };
 
 const resolvedTo = (carriers: readonly NetworkLink[], name: string): Resolved => ({
   carriers,
+  cards: [name],
   missing: carriers.length > 0 ? [] : [name],
 });
 
@@ -44,6 +48,7 @@ const anyOf = (members: readonly Resolved[]): Resolved => ({
     members.length > 0 && members.every(({ carriers }) => carriers)
       ? members.flatMap(({ carriers = [] }) => carriers)
       : undefined,
+  cards: members.flatMap(({ cards }) => cards),
   missing: members.flatMap(({ missing }) => missing),
 });
 
@@ -52,6 +57,30 @@ export const isPhysical = ({ type, kind }: NetworkLink) => type === "ether" && !
 
 /** Returns the name in a key of `Documents`. */
 export const nameIn = (documentId: string) => documentId.replace(/^\S+ /, "");
+
+/**
+ * Identifies a link by its name or its selector. A selector may hold a secret reference's value.
+ */
+export const linkIdOf = (link: unknown = "") =>
+  typeof link === "string"
+    ? link
+    : `#${createHash("sha256").update(JSON.stringify(link)).digest("hex").slice(0, 6)}`;
+
+/** Whether the machine lacks every link that would carry this link's traffic. */
+export const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
+
+/** Whether the config assigns this address only to links that the machine lacks. */
+export function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
+  const holders = uses.filter(({ addresses }) => addresses.includes(address));
+  return holders.length > 0 && holders.every(isDead);
+}
+
+/** Lists a machine's network cards for a message, with their MAC addresses. */
+export const describeCards = (links: readonly NetworkLink[]) =>
+  links
+    .filter(isPhysical)
+    .map(({ id, hardwareAddr }) => (hardwareAddr ? `${id} (${hardwareAddr})` : id))
+    .join(", ") || "no physical link";
 
 /** Lists the links that a config configures. One link may have several entries. */
 export async function findLinkUses(

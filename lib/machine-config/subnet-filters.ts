@@ -6,7 +6,7 @@ import { subnetContains } from "../util/address.ts";
 import { stringsIn } from "../util/values.ts";
 import { pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
-import { valueAtPath } from "./read.ts";
+import { readSetting, valueAtPath } from "./read.ts";
 
 /** The settings that are such filters. */
 export const subnetFilters = [
@@ -14,6 +14,15 @@ export const subnetFilters = [
   "etcdAdvertisedSubnets",
   "etcdListenSubnets",
 ] as const;
+
+/** The name of such a setting. */
+export type SubnetFilter = (typeof subnetFilters)[number];
+
+/** Whether a config's filter lets its service use an address. No filter admits every address. */
+export function passesFilter(config: string, name: SubnetFilter, address: string): boolean {
+  const subnets = stringsIn(readSetting(documentsIn(config), name));
+  return subnets.length === 0 || selects(subnets, address);
+}
 
 /** Lists the filters that a config sets, and that match none of these addresses. */
 export function findUnmatchedFilters(config: string, addresses: readonly string[]) {

@@ -2,6 +2,7 @@
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../clients/kubernetes/types.ts";
+import { overrideFor } from "../config/checks.ts";
 import { changesBetween } from "../machine-config/parse.ts";
 import { readRolloutSoFar } from "../rollout/gates/halt-error.ts";
 import { describeFault, maxListed } from "../rollout/health/facts.ts";
@@ -47,6 +48,7 @@ import { readHealthChecks } from "../rollout/observe/health-checks.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { explainMissingArguments } from "../rollout/observe/kernel-arguments.ts";
 import { isNodeReady, readyApiServer, reportedVersionsOf } from "../rollout/observe/kubernetes.ts";
+import { readLinkConditions } from "../rollout/observe/links.ts";
 import {
   baselineIn,
   inKubernetes,
@@ -331,11 +333,12 @@ async function readNodeStatus(
   }
 
   const configs = [observedNode.active, observedNode.persisted, node.machineConfig];
-  const [{ conditions: own }, diagnostics, otherDisk, ofKernel] = await Promise.all([
+  const [{ conditions: own }, diagnostics, otherDisk, ofKernel, links] = await Promise.all([
     readNodeHealth(context, node, inKubernetes(context, observed, node)),
     readDiagnostics(context, node, configs),
     findUndeclaredSystemDisk(context, node),
     explainMissingArguments(context, node, observedNode),
+    checkLinks(context, node, observedNode.active),
   ]);
   const etcd = isControlPlane(node)
     ? await readEtcdState(context, node, membership, own)
@@ -354,6 +357,7 @@ async function readNodeStatus(
         .filter(({ type, status }) => type === "Reachable" || status === "False")
         .map(withError),
       ...diagnostics,
+      ...links.faults,
       ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),
     ],
@@ -361,7 +365,28 @@ async function readNodeStatus(
     notes: [
       ...(otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : []),
       ...ofKernel,
+      ...links.notes,
     ],
+  };
+}
+
+/**
+ * Finds the missing links and addresses of a node's config. A link may be a spare one, so only an
+ * address affects the verdict.
+ */
+async function checkLinks(context: ReadContext, node: NodeSpec, active: string) {
+  const answer = await attempt(readLinkConditions(context, node, active));
+  if (answer instanceof RetryableError) {
+    const faults = [condition(nodeSubject(node), "Reachable", requestFailed(answer.message))];
+    return { faults, notes: [] };
+  }
+  const allow = allowedIn(context);
+  // With this override, the user has already accepted that the machine lacks its config's links.
+  const isAccepted = allow.includes(overrideFor("install-link", node.hostname));
+  const missing = isAccepted ? [] : withoutAllowed(failing(answer), allow).slice(0, maxListed);
+  return {
+    faults: missing.filter(({ type }) => type === "AddressPresent"),
+    notes: messagesOf(missing.filter(({ type }) => type === "LinkPresent")),
   };
 }
 

@@ -23,6 +23,7 @@ export const clusterObjects: Record<string, Record<string, string>> = {
       "A boot ID, and the settings that stay in effect during that boot even if they are removed",
     installed: "A boot ID, and the image that an upgrade began to install during that boot",
     image: "The schematic ID and Talos version that the node ran when it last matched the stack",
+    nodeIp: "The node's InternalIP when phoebe last rebooted the node, or first saw it",
     generation: "The node's `generation` when the node was last installed",
   },
   "Labels and annotations": {

@@ -95,9 +95,16 @@ export class TalosMethods {
   async etcdMembers(address: string): Promise<EtcdMember[]> {
     // Without `queryLocal`, Talos may ask another node's member.
     const answer = await this.#channel.call(address, machine.etcdMemberList, { queryLocal: true });
-    return messageIn(answer).members.map(({ id, hostname, peerUrls: [url = ""], isLearner }) => {
-      const peer = decode(address, "etcd members", () => new URL(url));
-      return { id: formatEtcdId(id), hostname, address: hostOf(peer), learner: isLearner };
+    return messageIn(answer).members.map(({ id, hostname, peerUrls, isLearner }) => {
+      const [first = "", ...others] = peerUrls;
+      const hostIn = (url: string) => hostOf(decode(address, "etcd members", () => new URL(url)));
+      return {
+        id: formatEtcdId(id),
+        hostname,
+        address: hostIn(first),
+        ...(others.length > 0 && { otherAddresses: others.map(hostIn) }),
+        learner: isLearner,
+      };
     });
   }
 

@@ -43,6 +43,8 @@ export const worseThan = <T extends Condition>(known: Severities, conditions: re
 export function nameOfFault({ subject: { kind, name, part }, type, count }: KnownFault): string {
   // The plan asks for the same consent, which must not be needed twice.
   if (type === "KernelArgumentSet") return overrideFor("kernel-arguments", name);
+  if (type === "AddressPresent" && part?.startsWith("virtual-ip/"))
+    return overrideFor("virtual-ip-link", name);
   const path = {
     node: ["node", name, part ?? type],
     "etcd member": ["control-plane", "etcd", name],

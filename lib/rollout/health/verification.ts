@@ -4,7 +4,7 @@
  */
 
 import type { Condition, KnownFault } from "../model/conditions.ts";
-import { isEssential, unmet } from "../model/conditions.ts";
+import { isAboutLinks, isEssential, unmet } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
@@ -110,8 +110,9 @@ export const mayClearByItself = (fault: KnownFault) =>
 
 /**
  * Whether a fault shows that something has failed, as opposed to being slow to start: a service has
- * exited, or a disk is gone. A crashing static pod does not count, because the scheduler and the
- * controller manager crash for minutes whenever the only API server restarts.
+ * exited, or a disk or a link is gone. A crashing static pod does not count, because the scheduler
+ * and the controller manager crash for minutes whenever the only API server restarts.
  */
 export const isDefiniteFailure = (fault: Condition) =>
-  fault.status === "False" && (fault.reason === "Exited" || isMissingDisk(fault));
+  fault.status === "False" &&
+  (fault.reason === "Exited" || isMissingDisk(fault) || isAboutLinks(fault));

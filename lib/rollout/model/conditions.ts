@@ -26,7 +26,9 @@
  * | OsSettingEffective | a volume, kernel module or sysctl took effect                        |
  * | HardwarePresent    | a disk or a resource is back after a reboot                          |
  * | KernelArgumentSet  | it has booted with a kernel argument of its schematic                |
- * | NodeIpKept         | its Node has the InternalIP that it had before                       |
+ * | NodeIpKept         | its Node and its etcd have the addresses that they had before        |
+ * | LinkPresent        | it has a link that its config uses. `status` reads it too            |
+ * | AddressPresent     | it has an address that its config assigns. `status` reads it too     |
  * | EtcdLinkOpen       | etcd's members can connect to each other                             |
  * | ConfigActive       | the expected config is the active one                                |
  * | Stable             | it has not restarted                                                 |
@@ -37,7 +39,7 @@
  * | PodStarts          | a new pod starts                                                     |
  * | ImagePulls         | that pod's image can be pulled again                                 |
  * | KubeletAnswers     | an API server reaches the kubelet, for that pod's log                |
- * | PodReachable       | packets pass between a new pod and another node                      |
+ * | PodReachable       | full-size packets pass through a Service, to pods on other nodes     |
  * | NamesResolve       | a new pod resolves a name through the cluster's DNS                  |
  * | EgressWorks        | a new pod connects to a host outside the cluster                     |
  * | TimeServerAnswers  | it reaches a time server, as its next boot has to                    |
@@ -110,6 +112,8 @@ export type ConditionType =
   | "HardwarePresent"
   | "KernelArgumentSet"
   | "NodeIpKept"
+  | "LinkPresent"
+  | "AddressPresent"
   | "OsSettingEffective"
   | "KubeletCurrent"
   | "ConfigActive"
@@ -243,6 +247,10 @@ export const isFailing = (conditions: readonly Condition[], type: ConditionType,
   failing(conditions).some(
     (found) => found.type === type && (part === undefined || found.subject.part === part),
   );
+
+/** Whether a condition is about a link or an address of a node's config. */
+export const isAboutLinks = ({ type }: KnownFault) =>
+  type === "LinkPresent" || type === "AddressPresent";
 
 /** Whether a service belongs to a system extension. */
 export const isExtension = (service = "") => service.startsWith("ext-");

@@ -67,6 +67,8 @@ export type Action = {
        * changes. They need not work with the new image.
        */
       readonly replacedOsSettings?: readonly string[];
+      /** Whether the declared config edits the links. */
+      readonly replacesLinks?: true;
     }
   | {
       readonly type: "config";
@@ -75,8 +77,10 @@ export type Action = {
       readonly tryFirst: boolean;
       readonly changes: readonly ShownChange[];
     }
-  /** Ends the settings that an undone change has left in effect (plan/leftovers.ts). */
-  | { readonly type: "reboot" }
+  /**
+   * Ends what an undone change has left (plan/leftovers.ts), or completes a move (plan/move.ts).
+   */
+  | { readonly type: "reboot"; readonly hasMoved?: true }
   /** Replaces a staged config that is not declared, or one that is still in try mode. */
   | { readonly type: "persist" }
   /** Sets the labels and taints that a worker may not set on itself. */

@@ -49,6 +49,16 @@ export async function readMembership(
 }
 
 /**
+ * Lists the addresses at which the other members reach a node's etcd.
+ *
+ * @throws {ClientError} If that etcd does not answer.
+ */
+export async function readPeerAddresses({ talos }: ReadContext, node: NodeRef): Promise<string[]> {
+  const member = (await talos.etcdMembers(node.address)).find((each) => isMemberOf(node, each));
+  return member ? [member.address, ...(member.otherAddresses ?? [])] : [];
+}
+
+/**
  * Whether a control plane node has etcd's data.
  *
  * @throws {RetryableError} If that is not known yet.

@@ -23,7 +23,7 @@ import type { Hardware } from "../model/health-snapshot.ts";
 import { nodeNameOf } from "../model/node-names.ts";
 import { isCrashLooping, isPodReady } from "../model/pods.ts";
 import { readyConditionOf } from "../model/ready-condition.ts";
-import { internalAddressesOf, isNodeReady } from "./kubernetes.ts";
+import { isNodeReady } from "./kubernetes.ts";
 
 /**
  * Builds `MachineRunning`, and a condition for each of Talos's own unmet conditions. Talos reports
@@ -298,18 +298,19 @@ export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardwar
 }
 
 /**
- * Builds `NodeIpKept`. Without `nodeIP.validSubnets`, the kubelet takes the machine's lowest address,
- * which a new VPN may provide. The Node stays Ready, but the pods' tunnels move to that address. A
- * move to the address of the node's entry is what the stack declares, and so is no fault.
+ * Builds `NodeIpKept` for the kubelet or for etcd. Without a subnet filter, each takes the
+ * machine's lowest address, which a new VLAN or VPN may provide. The node stays healthy, but the
+ * pods' tunnels or etcd's traffic move to that network. A move to the address of the node's entry
+ * is what the stack declares, and so is no fault.
  *
- * @param before - The Node's InternalIPs before the change.
+ * @param before - The addresses before the change.
  */
 export function nodeIpCondition(
   node: NodeRef,
-  kubeNode: KubernetesNode,
+  of: "InternalIP" | "etcd peer address",
+  now: readonly string[],
   before: readonly string[] = [],
 ): Condition {
-  const now = internalAddressesOf(kubeNode);
   const lost = before.filter((address) => !now.includes(address));
   const isDeclared = now.includes(node.address) && !before.includes(node.address);
   const hasMoved = lost.length > 0 && now.some((address) => !before.includes(address));
@@ -319,7 +320,7 @@ export function nodeIpCondition(
     hasMoved &&
       !isDeclared && {
         reason: "Moved",
-        message: `its InternalIP has changed from ${before.join(" and ")} to ${now.join(" and ")}`,
+        message: `its ${of} has changed from ${before.join(" and ")} to ${now.join(" and ")}`,
         isPermanent: true,
       },
   );

@@ -29,7 +29,13 @@ import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp, readEtcdData } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
-import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
+import {
+  hasLostStartAddress,
+  hasRegistered,
+  isNodeReady,
+  listNodes,
+  readyApiServer,
+} from "./kubernetes.ts";
 import {
   type ObservedFacts,
   type ObservedNetwork,
@@ -419,6 +425,7 @@ function needsDetails(node: NodeToObserve, observedNode: SystemState, basics: Ob
     !isNodeReady(kubeNode) ||
     isUnverified(kubeNode) ||
     pendingInstallationOf(kubeNode) ||
+    hasLostStartAddress(node, kubeNode, observedNode.active) ||
     leftoversOf(kubeNode, observedNode).length > 0 ||
     runsOtherImage(node, observedNode)
   )

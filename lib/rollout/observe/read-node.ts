@@ -28,16 +28,19 @@ import { attempt, orUnknown, sleep } from "../model/wait.ts";
 import { canNodesBeReady } from "./cni.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { controllerConditions, keepsFailing } from "./controllers.ts";
+import { readPeerAddresses } from "./etcd.ts";
 import { etcdLinkConditions, readEtcdLinks } from "./etcd-links.ts";
 import { readKernelArgumentConditions } from "./kernel-arguments.ts";
 import {
   anyApiServer,
   getNode,
+  internalAddressesOf,
   isNodeReady,
   listNodes,
   listPodsOn,
   readyApiServer,
 } from "./kubernetes.ts";
+import { readLinkConditions } from "./links.ts";
 import {
   briefFailureSeconds,
   componentCondition,
@@ -220,6 +223,8 @@ async function readInDepth(
     before?.bootId !== bootId ? readKernelArgumentConditions(context, node) : [],
     isServing ? checkControlPlane(context, context.kubernetes(address), node) : [],
     isServing ? compareEtcdLinks(context, node, { before, isResumed }) : [],
+    isServing ? compareEtcdAddress(context, node, before) : [],
+    compareLinks(context, node, active, before),
   ]);
 
   // Only a working kubelet updates its Node.
@@ -227,7 +232,7 @@ async function readInDepth(
     conditions.push(
       registrationCondition(node, kubeNode, bootId),
       kubeletVersionCondition(node, kubeNode, active),
-      nodeIpCondition(node, kubeNode, before?.nodeIps),
+      nodeIpCondition(node, "InternalIP", internalAddressesOf(kubeNode), before?.nodeIps),
       ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, now),
     );
   }
@@ -253,6 +258,30 @@ async function compareHardware(
 ): Promise<Condition[]> {
   if (!before?.hardware) return [];
   return hardwareConditions(node, before.hardware, await readHardware(context, node, kubeNode));
+}
+
+/** Lists the links and addresses that a node has lost, although its config still has them. */
+async function compareLinks(
+  context: ReadContext,
+  node: NodeRef,
+  active: string,
+  before: HealthSnapshot | undefined,
+): Promise<Condition[]> {
+  const had = before?.network ?? [];
+  if (had.length === 0) return [];
+  const conditions = await readLinkConditions(context, node, active);
+  return conditions.filter(({ subject }) => had.includes(subject.part ?? ""));
+}
+
+/** Compares the address of a node's etcd with the snapshot's, if the snapshot has recorded it. */
+async function compareEtcdAddress(
+  context: ReadContext,
+  node: NodeRef,
+  before: HealthSnapshot | undefined,
+): Promise<Condition[]> {
+  if (!before?.etcdIps) return [];
+  const now = await readPeerAddresses(context, node);
+  return [nodeIpCondition(node, "etcd peer address", now, before.etcdIps)];
 }
 
 /** Compares a node's etcd links with the snapshot's, if the snapshot has recorded them. */

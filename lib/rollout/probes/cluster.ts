@@ -33,13 +33,13 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
+import type { ProbedNode } from "./probe-pod.ts";
 import {
   allProbes,
   isOptional,
   isOverdue,
   isUnanswered,
   networkProbes,
-  type ProbedNode,
   podSeconds,
   probeSubject,
   runProbes,

@@ -1,6 +1,7 @@
 /**
  * Tests the pods' network, with test pods. Nothing else shows that a node's pods are cut off: the
- * kubelet's own probes stay on the node, so those pods and their Node remain Ready.
+ * kubelet's own probes stay on the node, so those pods and their Node remain Ready. transfer.ts has
+ * the test between two pods.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -107,6 +108,13 @@ export function judgeConnectError(
  */
 const busyBoxImage = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
 
+/** A container that runs one of BusyBox's commands, and reports the output if that fails. */
+export const busyBox = (...command: string[]) => ({
+  image: busyBoxImage,
+  command,
+  terminationMessagePolicy: "FallbackToLogsOnError",
+});
+
 /**
  * Starts a pod that looks up the Kubernetes API's Service in the cluster's DNS.
  *
@@ -120,12 +128,8 @@ export function resolveInTestPod(
   timeoutSeconds: number,
 ): Promise<NetworkOutcome> {
   const domain = readSetting(documentsIn(config), "dnsDomain") ?? "cluster.local";
-  const container = {
-    image: busyBoxImage,
-    // BusyBox does not use the search domains for a name with dots.
-    command: ["nslookup", "-type=a", `kubernetes.default.svc.${domain}`],
-    terminationMessagePolicy: "FallbackToLogsOnError",
-  };
+  // BusyBox does not use the search domains for a name with dots.
+  const container = busyBox("nslookup", "-type=a", `kubernetes.default.svc.${domain}`);
   return withTestPod(context, api, { nodeName, container, timeoutSeconds }, (pod) =>
     pod.watch(judgeLookup),
   );
@@ -133,12 +137,14 @@ export function resolveInTestPod(
 
 /** Reads the outcome from the status of the pod that looks up a name. Undefined until it has one. */
 export const judgeLookup = judgeCommand({
-  reason: "LookupFailed",
-  message: "a new pod on it cannot resolve names through the cluster's DNS",
+  1: {
+    reason: "LookupFailed",
+    message: "a new pod on it cannot resolve names through the cluster's DNS",
+  },
 });
 
-/** Returns a judge of a pod whose command exits with 1 if it finds this fault. */
-function judgeCommand(fault: Fault) {
+/** Returns a judge of a pod whose command reports each of these faults by its exit code. */
+export function judgeCommand(faults: Readonly<Record<number, Fault>>) {
   return (
     status: Pod["status"],
     events: readonly PodEvent[],
@@ -146,8 +152,8 @@ function judgeCommand(fault: Fault) {
   ): NetworkOutcome | undefined => {
     const { terminated } = status.containerStatuses?.[0]?.state ?? {};
     if (status.phase === "Succeeded" || terminated?.exitCode === 0) return "passed";
-    if (terminated?.exitCode === 1)
-      return { ...fault, error: quoteError(terminated.message?.trim() ?? "") };
+    const fault = faults[terminated?.exitCode ?? 0];
+    if (fault) return { ...fault, error: quoteError(terminated?.message?.trim() ?? "") };
     return findStartFault(status, events, isOverdue);
   };
 }
@@ -174,15 +180,11 @@ export async function connectFromTestPod(
   const url = firstHopTo("registry.k8s.io", config);
   if (!url || isLoopback(hostOf(url)) || !mayProbe(context, hostOf(url))) return "not-applicable";
   const [host, port] = [hostOf(url), String(portOf(url))];
-  const container = {
-    image: busyBoxImage,
-    command: ["sh", "-c", connectScript, host, port],
-    terminationMessagePolicy: "FallbackToLogsOnError",
-  };
+  const container = busyBox("sh", "-c", connectScript, host, port);
   const message = `a new pod on it cannot reach ${hostPort(host, port)}`;
   const connect = (hostNetwork: boolean) =>
     withTestPod(context, api, { nodeName, container, hostNetwork, timeoutSeconds }, (pod) =>
-      pod.watch(judgeCommand({ reason: "Unreachable", message })),
+      pod.watch(judgeCommand({ 1: { reason: "Unreachable", message } })),
     );
 
   const outcome = await connect(false);
@@ -201,7 +203,7 @@ export async function connectFromTestPod(
  * Says why a test pod has given no result, or returns undefined if it still may. The fault is
  * Unknown, because it says nothing about the network.
  */
-function findStartFault(
+export function findStartFault(
   status: Pod["status"],
   events: readonly PodEvent[],
   isOverdue: boolean,

@@ -1,17 +1,29 @@
 /**
  * Runs short-lived test pods. The one in this file shows whether a node can start pods, pull images,
- * and serve a pod's log to the API server. probe-network.ts has the others.
+ * and serve a pod's log to the API server. probe-network.ts and transfer.ts have the others.
  */
 
+import { isIPv6 } from "node:net";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
+import { hostPort } from "../../util/address.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import type { Fault } from "../model/conditions.ts";
 import { requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
 import { attempt, orUnknown, sleep } from "../model/wait.ts";
 import { listItems, readyApiServer } from "../observe/kubernetes.ts";
+
+/** A node to be tested. */
+export interface ProbedNode {
+  readonly node: NodeRef;
+  /** Its active machine config. */
+  readonly config: string;
+  /** The declared nodes that are not paused. Some of them are needed to test the pod network. */
+  readonly peers: readonly NodeRef[];
+}
 
 /** The result of a test pod. An absent field means that this part has not failed. */
 export interface PodOutcome {
@@ -41,6 +53,8 @@ interface TestPodOptions {
   readonly hostNetwork?: boolean;
   /** How long the pod may take to give its result. */
   readonly timeoutSeconds: number;
+  /** How long the pod has to keep running, if that is longer. */
+  readonly lifetimeSeconds?: number;
 }
 
 /** Reads a result from a pod's status and events. It has to return one if the pod is overdue. */
@@ -52,14 +66,19 @@ type Judge<T> = (
 
 /** A test pod that has been created. */
 interface TestPod {
+  readonly name: string;
   /** Its path in the Kubernetes API. */
   readonly path: string;
   /** Reads the pod until `judge` returns a result. */
   watch<T>(judge: Judge<T>): Promise<T>;
+  /** Creates a Service that is deleted with the pod, and returns its address and port. */
+  expose(podIp: string, port: number): Promise<string>;
 }
 
 const pods = "/api/v1/namespaces/kube-system/pods";
 const jobs = "/apis/batch/v1/namespaces/kube-system/jobs";
+const services = "/api/v1/namespaces/kube-system/services";
+const endpointSlices = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices";
 const events = "/api/v1/namespaces/kube-system/events";
 
 const pollSeconds = 0.25;
@@ -101,6 +120,9 @@ export const pauseImage = (sandboxImage: string | undefined) =>
  * finishes at once and then expires. If this process is killed, Kubernetes therefore deletes both
  * the Job and the pod.
  *
+ * For the same reason, the pod's Service has no selector, and gets its EndpointSlice directly. No
+ * other pod can join such a Service. The Job owns those two objects as well.
+ *
  * @throws {ClientError} If the pod cannot be created or read.
  * @see https://kubernetes.io/docs/concepts/workloads/controllers/ttlafterfinished/
  */
@@ -110,26 +132,43 @@ export async function withTestPod<T>(
   options: TestPodOptions,
   use: (pod: TestPod) => Promise<T>,
 ): Promise<T> {
-  const { timeoutSeconds } = options;
+  const { timeoutSeconds, lifetimeSeconds = timeoutSeconds } = options;
   const created: string[] = [];
   const create = async (path: string, body: object) => {
-    type Created = { metadata: { name: string; uid: string } };
-    const { metadata } = await api.request<Created>(path, { method: "POST", body });
-    created.push(`${path}/${metadata.name}`);
-    return { name: metadata.name, uid: metadata.uid };
+    type Created = { metadata: { name: string; uid: string }; spec: { clusterIP: string } };
+    const object = await api.request<Created>(path, { method: "POST", body });
+    created.push(`${path}/${object.metadata.name}`);
+    return object;
   };
-  const spec = podSpecFor(options);
+  const spec = podSpecFor(options, lifetimeSeconds);
   const metadata = { generateName: "phoebe-probe-" };
   try {
     const job = await create(jobs, {
       metadata,
-      spec: { completions: 0, ttlSecondsAfterFinished: timeoutSeconds + 15, template: { spec } },
+      spec: { completions: 0, ttlSecondsAfterFinished: lifetimeSeconds + 15, template: { spec } },
     });
-    const ownerReferences = [{ apiVersion: "batch/v1", kind: "Job", ...job }];
-    const pod = await create(pods, { metadata: { ...metadata, ownerReferences }, spec });
+    const { name: jobName, uid } = job.metadata;
+    const ownerReferences = [{ apiVersion: "batch/v1", kind: "Job", name: jobName, uid }];
+    const owned = { ...metadata, ownerReferences };
+    const { name } = (await create(pods, { metadata: owned, spec })).metadata;
     return await use({
-      path: `${pods}/${pod.name}`,
-      watch: (judge) => watchPod(context, api, pod.name, timeoutSeconds, judge),
+      name,
+      path: `${pods}/${name}`,
+      watch: (judge) => watchPod(context, api, name, timeoutSeconds, judge),
+      async expose(podIp, port) {
+        const [family, ports] = [isIPv6(podIp) ? "IPv6" : "IPv4", [{ port }]];
+        const service = await create(services, {
+          metadata: owned,
+          spec: { ipFamilies: [family], ports },
+        });
+        await create(endpointSlices, {
+          metadata: { ...owned, labels: { "kubernetes.io/service-name": service.metadata.name } },
+          addressType: family,
+          endpoints: [{ addresses: [podIp], conditions: { ready: true } }],
+          ports,
+        });
+        return hostPort(service.spec.clusterIP, port);
+      },
     });
   } finally {
     // By default, deleting a Job orphans its pods.
@@ -154,16 +193,17 @@ export function faultOfError(error: Error): Fault {
  * A pod that runs on a cordoned node. Unless it uses the host's network, the `restricted` Pod
  * Security Standard admits it.
  */
-function podSpecFor({ nodeName, container, hostNetwork, timeoutSeconds }: TestPodOptions) {
+function podSpecFor({ nodeName, container, hostNetwork }: TestPodOptions, lifetimeSeconds: number) {
   return {
     nodeName,
     hostNetwork,
     tolerations: [{ operator: "Exists" }],
     restartPolicy: "Never",
     // A pod without a controller blocks a drain until it has ended.
-    activeDeadlineSeconds: timeoutSeconds + 5,
+    activeDeadlineSeconds: lifetimeSeconds + 5,
     terminationGracePeriodSeconds: 0,
     automountServiceAccountToken: false,
+    enableServiceLinks: false,
     securityContext: {
       runAsNonRoot: true,
       runAsUser: 65535,

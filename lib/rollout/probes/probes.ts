@@ -17,27 +17,13 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
-import { findNode } from "../model/node-names.ts";
 import { attempt, sleep } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { findEndpointOutage, readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
-import {
-  connectFromTestPod,
-  connectToTestPod,
-  type NetworkOutcome,
-  resolveInTestPod,
-} from "./probe-network.ts";
-import { faultOfError, type ProbeTarget, runProbePod } from "./probe-pod.ts";
-
-/** A node to be tested. */
-export interface ProbedNode {
-  readonly node: NodeRef;
-  /** Its active machine config. */
-  readonly config: string;
-  /** The declared nodes that are not paused. One of them may be needed to test the pod network. */
-  readonly peers: readonly NodeRef[];
-}
+import { testPodNetwork } from "./pod-network.ts";
+import { connectFromTestPod, type NetworkOutcome, resolveInTestPod } from "./probe-network.ts";
+import { faultOfError, type ProbedNode, type ProbeTarget, runProbePod } from "./probe-pod.ts";
 
 /** How long a test pod may take: usually, and after an earlier test pod has been too slow. */
 export const podSeconds = { usual: 45, slow: 120 };
@@ -268,37 +254,12 @@ async function probePod(
   ];
 }
 
-/**
- * Tests that an API server on another node reaches a new pod on this node. The only control plane
- * node is tested in the other direction: its API server has to reach a new pod on a worker.
- */
-async function probePodNetwork(
-  context: Context,
-  { node, peers, timeoutSeconds, testWithPod }: ProbeRequest,
-): Promise<Condition[]> {
-  const isOther = ({ hostname }: NodeRef) => hostname !== node.hostname;
-  const others = context.cluster.controlPlane.filter(isOther);
-  const workers = peers.filter(isOther);
-  if (others.length + workers.length === 0) return [];
-
-  const outcome = testWithPod(async (api, target) => {
-    if (others.length > 0) {
-      const message = "a new pod on it cannot be reached from another node";
-      const inbound = { ...target, servers: addressesOf(others) };
-      const result = await connectToTestPod(context, api, inbound, timeoutSeconds, message);
-      if (typeof result === "string" || result.reason !== "RequestFailed") return result;
-      // The other control plane nodes may be new, and only be installed later in the run.
-      const joined = await listNodes(api);
-      if (others.some((other) => findNode(joined, other))) return result;
-    }
-    const kubeNodes = await listNodes(api);
-    const worker = workers.flatMap((peer) => findNode(kubeNodes, peer) ?? []).find(isNodeReady)
-      ?.metadata.name;
-    if (!worker) throw new RetryableError("no worker is Ready");
-    const outbound = { ...target, nodeName: worker, servers: [node.address] };
-    const message = `it cannot reach a new pod on ${worker}`;
-    return connectToTestPod(context, api, outbound, timeoutSeconds, message);
-  });
+/** Tests that a new pod on this node exchanges data with pods on other nodes. */
+function probePodNetwork(context: Context, request: ProbeRequest) {
+  const { node, timeoutSeconds, testWithPod } = request;
+  const outcome = testWithPod((api, target) =>
+    testPodNetwork(context, api, request, target, timeoutSeconds),
+  );
   return asConditions(probeSubject(node, "PodReachable"), "PodReachable", outcome);
 }
 

@@ -10,7 +10,13 @@ import {
   describeOverlap,
   findClusterSubnet,
 } from "../../machine-config/cluster-subnets.ts";
-import { findBondsOfOwnVlan, isPhysical, type LinkUse } from "../../machine-config/links.ts";
+import {
+  describeCards,
+  findBondsOfOwnVlan,
+  hasNoLink,
+  isDead,
+  type LinkUse,
+} from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
 import {
   addressOfCidr,
@@ -99,14 +105,6 @@ const defineLink = edit(
     "the patch that uses the link.",
 );
 
-const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
-
-/** Whether the config assigns this address only to links that the machine lacks. */
-function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
-  const holders = uses.filter(({ addresses }) => addresses.includes(address));
-  return holders.length > 0 && holders.every(isDead);
-}
-
 /** Reports each missing link once, as a refusal if its uses fail a check. */
 function reportMissingLinks(
   uses: readonly LinkUse[],
@@ -123,13 +121,10 @@ function reportMissingLinks(
 }
 
 function describeMissingLink({ name, missing }: LinkUse, links: ObservedNetwork["links"]): string {
-  const present = links
-    .filter(isPhysical)
-    .map(({ id, hardwareAddr }) => (hardwareAddr ? `${id} (${hardwareAddr})` : id));
   const owner = missing.includes(name) ? "" : `, for ${name}`;
   return (
     `its config uses the link ${missing.join(" and ")}${owner}, which matches no single link ` +
-    `of the machine. It has ${present.join(", ") || "no physical link"}`
+    `of the machine. It has ${describeCards(links)}`
   );
 }
 

@@ -206,7 +206,8 @@ describe("a run that has lost the lease, as while its computer was asleep,", () 
       then?.();
       writes.length = 0;
       sim.onEveryCall(
-        (later, mutates) => mutates && !/pods|jobs/.test(later) && writes.push(later),
+        (later, mutates) =>
+          mutates && !/pods|jobs|services|endpointslices/.test(later) && writes.push(later),
       );
     });
     return { error: (await sim.up()).error, writes };

@@ -56,7 +56,7 @@ export const cutOffs: fc.Arbitrary<CutOff> = fc
   .tuple(
     fc.oneof(
       fc.record({
-        breaks: pick("traffic"),
+        breaks: pick("traffic", "dns"),
         controlPlane: pick(1, 3),
         causes: pick("w1", "w", "c1", ""),
         victims: pick("w2", "w", ""),

@@ -26,7 +26,7 @@ async function withBadEdit(fields: Partial<CutOff> = {}) {
     controlPlane: 1,
     workers: 2,
     edit: "firewall",
-    breaks: "traffic",
+    breaks: "dns",
     causes: "w1",
     victims: "w2",
     ...fields,
@@ -68,7 +68,8 @@ const withoutEtcd = {
 } as const;
 
 describe.each<[string, Partial<CutOff>]>([
-  ["a firewall between workers", {}],
+  ["a firewall between workers", { breaks: "traffic" }],
+  ["a firewall that only blocks their lookups", {}],
   ["a firewall with other values on each node", { variesByNode: true }],
   ["a firewall on the only edited node", { edited: "w1" }],
   ["an upgrade that separates workers", { edit: "upgrade" }],
@@ -233,7 +234,7 @@ describe("an undo", () => {
     const sim = await smallCluster({ workers: 2 });
     sim.cluster.partitions.dnsHost = sim.machine("w1");
     sim.cluster.partitions.add({
-      breaks: "traffic",
+      breaks: "dns",
       cutsOff: ({ mtu }, victim) => mtu > 1500 && !victim.isControlPlane,
     });
     for (const patch of jumboFrames) sim.stack.patch(patch, "w1", "w2");
@@ -313,7 +314,13 @@ test("the last probes leave out a node whose failure the user has accepted", asy
 });
 
 describe("the override for nodes that differ", () => {
-  const everywhere = { controlPlane: 3, causes: "", victims: "", dnsHost: "w2" };
+  const everywhere = {
+    controlPlane: 3,
+    breaks: "traffic",
+    causes: "",
+    victims: "",
+    dnsHost: "w2",
+  } as const;
 
   test.each(["firewall", "upgrade"] as const)("completes a correct %s in one run", async (edit) => {
     const { sim, stop } = await afterStop({ ...everywhere, edit, onlyWhileDifferent: true });

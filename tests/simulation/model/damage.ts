@@ -428,9 +428,9 @@ function isLeftTooEarly({ process, machine, at }: Change, finishedBy: number): b
   return hasEnded && isLastStart && harm.seconds > 0 && harm.seconds < minReadySeconds;
 }
 
-function declaredStepsOf({ declared }: Run, { address }: Machine): Step[] {
+function declaredStepsOf({ declared }: Run, machine: Machine): Step[] {
   return declared.nodes
-    .filter((node) => node.address === address)
+    .filter((node) => machine.isAt(node.address))
     .flatMap(({ installerImage, machineConfig }): Step[] => [
       { type: "image", installer: installerImage },
       { type: "config", config: parseConfig(machineConfig) },

@@ -288,6 +288,9 @@ export class MachineConfig {
   /** Whether it has a sysctl, kernel module or volume that Talos accepts but cannot set up. */
   readonly isIneffective: boolean;
   readonly hasVirtualIp: boolean;
+  /** The documents that give a link static addresses. */
+  readonly staticLinks: Json[];
+  readonly asksForDhcp: boolean;
 
   constructor(text: string) {
     this.text = text;
@@ -327,12 +330,22 @@ export class MachineConfig {
     this.harm = Object.entries(harms).find(([marker]) => text.includes(marker))?.[1];
     this.isRejected = text.includes('"invalid"');
     this.isIneffective = /unknown"|"unmatched"/.test(text);
-    this.hasVirtualIp = this.specs.network.includes(virtualIp);
+    this.hasVirtualIp =
+      text.includes(`"ip":"${virtualIp}"`) || this.#virtualIpDocument !== undefined;
+    this.staticLinks = this.documents.filter(({ kind, addresses }) => kind && addresses);
+    this.asksForDhcp = /"dhcp":true|"DHCPv4Config"/.test(text);
   }
 
-  /** Talos starts no virtual IP on a link that the machine lacks. */
-  get startsVirtualIp(): boolean {
-    return this.hasVirtualIp && !this.specs.network.includes("enp3s0");
+  /**
+   * The name of the virtual IP's link. Talos starts no virtual IP if the machine lacks that link.
+   */
+  get virtualIpLink(): string | undefined {
+    const legacy = this.machine.network?.interfaces?.find(({ vip }: Json) => vip?.ip === virtualIp);
+    return this.#virtualIpDocument?.link ?? (legacy && (legacy.interface ?? "eth0"));
+  }
+
+  get #virtualIpDocument(): Json {
+    return this.ofKind("Layer2VIPConfig").find(({ name }) => name === virtualIp);
   }
 
   /** Whether it drops the packets to an address. */

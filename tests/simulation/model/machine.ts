@@ -8,6 +8,7 @@ import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-config.ts";
+import { Network } from "./network.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
 
@@ -81,6 +82,7 @@ export class Machine {
   ];
   /** The MTU of eth0. Talos sets it while the config has one, and only a boot resets it. */
   mtu = 1500;
+  readonly network = new Network(this);
   readonly faults = new Set<MachineFault>();
   /** Why etcd is down during the fault `etcdDown`. */
   etcdDownCause: keyof typeof etcdErrors = "damaged";
@@ -227,18 +229,8 @@ export class Machine {
 
   /** Its addresses, with their prefix lengths. */
   get addresses(): string[] {
-    const links = this.active?.ofKind("LinkConfig") ?? [];
-    const assigned = links.flatMap(({ addresses = [] }) =>
-      addresses.map((each: Json) => each.address),
-    );
     const virtual = this.#cluster.virtualIpHolder === this ? [`${virtualIp}/32`] : [];
-    return [...new Set([`${this.address}/24`, ...this.otherAddresses, ...assigned, ...virtual])];
-  }
-
-  /** The address that its kubelet reports. */
-  get nodeIp(): string {
-    const isFiltered = this.reconciledConfig.value?.machine.kubelet?.nodeIP?.validSubnets;
-    return (!isFiltered && this.vpnAddress) || this.address;
+    return [...this.network.cidrs, ...virtual];
   }
 
   get #matchesValidSubnets(): boolean {
@@ -262,6 +254,11 @@ export class Machine {
 
   get etcdCrashes(): boolean {
     return this.faults.has("etcdDown") || this.lacksNodeIp || !!this.bootConfig?.breaks.etcd;
+  }
+
+  /** Whether a node's entry with this address means this machine. */
+  isAt(address: string): boolean {
+    return address === this.address || this.network.has(address);
   }
 
   /** Whether phoebe can connect to the Talos API. */
@@ -363,6 +360,7 @@ export class Machine {
     this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
     this.mtu = this.configuredMtu ?? this.mtu;
+    this.network.reconcile();
     this.controllers.reconcile();
     this.#reconcileDamage();
 

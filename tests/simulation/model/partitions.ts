@@ -7,11 +7,12 @@ import type { Machine } from "./machine.ts";
 export interface Partition {
   /**
    * - `traffic`: no packets pass between the two machines' pods.
+   * - `dns`: only their pods' lookups are lost, which the test between the two nodes does not show.
    * - `readiness`: the victim's kubelet runs, but cannot post its status.
    * - `etcd link`: the two members cannot open new connections to each other.
    * - `etcd`: the victim's member cannot take part.
    */
-  readonly breaks: "traffic" | "readiness" | "etcd link" | "etcd";
+  readonly breaks: "traffic" | "dns" | "readiness" | "etcd link" | "etcd";
   readonly cutsOff: (cause: Machine, victim: Machine) => boolean;
   /** Whether open connections hide the fault until the victim's kubelet has restarted. */
   readonly isLate?: boolean;
@@ -56,12 +57,14 @@ export class Partitions {
     return false;
   }
 
-  separates(breaks: "traffic" | "etcd link", a: Machine, b: Machine | undefined): boolean {
+  separates(breaks: "traffic" | "dns" | "etcd link", a: Machine, b: Machine | undefined): boolean {
     return !!b && (this.hits(breaks, a, [b]) || this.hits(breaks, b, [a]));
   }
 
   lacksDns(machine: Machine): boolean {
-    return this.separates("traffic", machine, this.dnsHost);
+    return (["traffic", "dns"] as const).some((kind) =>
+      this.separates(kind, machine, this.dnsHost),
+    );
   }
 
   /** Whether any machine is cut off in any way. */

@@ -261,12 +261,10 @@ class FakeTalosQueries implements TalosQueries {
   etcdMembers(address: string) {
     return this.query("etcdMembers", address, ({ etcd }) => {
       if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
-      return this.cluster.members.map(({ id, learner, machine }) => ({
-        id,
-        learner,
-        hostname: machine.hostname,
-        address: machine.address,
-      }));
+      return this.cluster.members.map(({ id, learner, machine: { hostname, network } }) => {
+        const [address = "", ...otherAddresses] = network.peerAddresses;
+        return { id, learner, hostname, address, ...(otherAddresses[0] && { otherAddresses }) };
+      });
     });
   }
 

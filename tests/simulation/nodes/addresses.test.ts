@@ -145,7 +145,7 @@ test.each([
     Object.assign(sim.stack.node("w1"), { address, patches: [link("192.0.2.50")] });
     const run = await sim.up();
     expect(run.error).toContain(check);
-    expectStopped(run, /from 192.0.2.21 to 192.0.2.50.*edit machineconfig/s);
+    expectStopped(run, /from 192.0.2.21 to 192.0.2.50.*both addresses/s);
   },
 );
 

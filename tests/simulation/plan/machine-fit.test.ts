@@ -271,9 +271,8 @@ describe("addresses", () => {
       sim.stack.patch(other, "w1");
       expectRefused(await sim.up(), "unmatched-subnets", "check/unmatched-subnets/w1/kubelet");
 
-      await converge(sim, { allow: ["check/unmatched-subnets/w1/kubelet"] });
-      sim.stack.patch("needsReboot", "w1");
-      expectFailed(await sim.up(), ["rollback-failed", "no suitable node IP found"]);
+      const run = await sim.up({ allow: ["check/unmatched-subnets/w1/kubelet"] });
+      expectFailed(run, ["rolled-back", "no suitable node IP found"]);
       sim.stack.revert(other, "w1");
       await converge(sim);
     });
@@ -288,7 +287,12 @@ describe("addresses", () => {
 
     test.each<[string, Patch[], Patch[], RegExp]>([
       ["its own subnet", [], [validSubnets("192.0.2.0/24")], nothing],
-      ["a subnet together with an address in it", [dhcp("eth0")], [second, other], nothing],
+      [
+        "a subnet together with an address in it",
+        [dhcp("eth0")],
+        [second, other],
+        /^warned w1: it needs a reboot/,
+      ],
       ["a subnet together with DHCP", [dhcp("eth0")], [dhcp("eth1"), other], /^warned.*matches/],
       [
         "a typo together with a static address",
@@ -317,7 +321,7 @@ describe("addresses", () => {
       const sim = await smallCluster();
       sim.machine("w1").otherAddresses = ["198.51.100.7/24", "172.16.3.1/32"];
       sim.stack.patch(other, "w1");
-      expect(await findingsOf(sim)).toBe("");
+      expect(await findingsOf(sim)).toMatch(/^warned w1: it needs a reboot/);
     });
 
     test("the only address in the kubelet's subnet is not removed", async () => {

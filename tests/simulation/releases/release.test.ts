@@ -135,7 +135,7 @@ describe("an edit that leaves its pods Ready, and DNS dead,", () => {
 test("an edit that cuts the pods off fails, and its revert ends once they are back", async () => {
   const { sim, probePods, cilium } = await clusterWithReleases();
   cilium.edit = () => Object.assign(probePods, { areIsolated: true });
-  await expectStop(sim, "halted", "cannot be reached from another node");
+  await expectStop(sim, "halted", "cannot reach a new pod");
   cilium.edit = () => sim.later(80, () => Object.assign(probePods, { areIsolated: false }));
   expect((await expectSuccess(sim)).seconds).toBeGreaterThan(80);
 });
@@ -302,7 +302,7 @@ test("a revert gets past a node that has gone down since the update", async () =
   const { sim, probePods, agents, cilium } = await clusterWithReleases({ workers: 2 });
   probePods.isCutOff = () => agents.version === 2;
   cilium.edit = () => agents.version++;
-  await expectStop(sim, "halted", "cannot be reached");
+  await expectStop(sim, "halted", "cannot reach a new pod");
   sim.inject("powerOff", "w2");
   sim.wait(900);
   cilium.edit = () => agents.version--;
@@ -319,7 +319,7 @@ test("a revert gets past a paused node, although version 0.2 has stored the base
   sim.wait(900);
   probePods.isCutOff = () => agents.version === 2;
   cilium.edit = () => agents.version++;
-  await expectStop(sim, "halted", "cannot be reached");
+  await expectStop(sim, "halted", "cannot reach a new pod");
   const { data } = sim.cluster.baseline;
   data["baseline.json"] = JSON.stringify({
     ...JSON.parse(data["baseline.json"]),
@@ -383,7 +383,7 @@ test("a CNI that carries no traffic is blamed before the next release changes", 
   probePods.isCutOff = () => agents.version === 2;
   cilium.edit = () => agents.version++;
   dns.edit = () => servers.version++;
-  const { stops } = await expectStop(sim, "halted", "cannot be reached");
+  const { stops } = await expectStop(sim, "halted", "cannot reach a new pod");
   expect([stops[0]?.about, servers.version]).toEqual(["apps/cilium", 1]);
 });
 

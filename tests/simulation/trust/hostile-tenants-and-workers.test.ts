@@ -189,7 +189,7 @@ function withoutRecords(lines: readonly string[]): string[] {
     const body = next.startsWith(" ") ? JSON.parse(next) : {};
     const content = line.includes("PATCH") ? [body.metadata?.labels, body.spec] : [body];
     if (content.every((part) => part === undefined)) return [];
-    return `${line.replace(/phoebe-probe-\d+/, "phoebe-probe")} ${JSON.stringify(content)}`;
+    return `${line} ${JSON.stringify(content)}`.replace(/phoebe-probe-\d+/g, "phoebe-probe");
   });
 }
 

@@ -60,7 +60,12 @@ test("a record is created although the answer to its creation is lost", async ()
     throwing(noAnswer),
   );
   await converge(sim);
-  expect(Object.keys(sim.recordOf("w1")).sort()).toEqual(["format", "generation", "image"]);
+  expect(Object.keys(sim.recordOf("w1")).sort()).toEqual([
+    "format",
+    "generation",
+    "image",
+    "nodeIp",
+  ]);
 });
 
 test("a run that is killed between the uncordon and the record verifies the node again", async () => {

@@ -13,7 +13,7 @@ import { oneRunNamesOf } from "../support/stops.ts";
 const configsOf = (sim: Simulation) => sim.cluster.machines.map(({ active }) => active);
 
 test.each([
-  ["closedTunnelPort", "pod-network", /cannot be reached from another node: dial tcp/],
+  ["closedTunnelPort", "pod-network", /cannot reach a new pod on w2 through a Service/],
   ["wrongClusterDns", "cluster-dns", /cannot resolve names .* no servers could be reached/],
 ] as const)("the edit %s is rolled back on the first worker", async (patch, probe, cause) => {
   const sim = await Simulation.running({ workers: 2 });
@@ -31,7 +31,7 @@ test.each([
   await converge(sim, { allow });
 });
 
-test("a control plane node is tested by the other API servers, and not by its own", async () => {
+test("a control plane node is tested with the other control plane nodes", async () => {
   const sim = await Simulation.running();
   sim.stack.patch("closedTunnelPort");
   expect((await sim.up()).stops).toMatchObject([
@@ -67,13 +67,11 @@ describe("the only control plane node", () => {
   test.each([
     ["is the only node", 0],
     ["has only a paused worker", 1],
-  ])("is not tested if it %s", async (_, workers) => {
+  ])("is only tested with itself if it %s", async (_, workers) => {
     const sim = await smallCluster({ workers });
     if (workers > 0) sim.stack.node("w1").paused = true;
     sim.stack.patch("closedTunnelPort", "c1");
-    const calls = recordCalls(sim, /\/proxy\//);
-    await converge(sim);
-    expect(calls).toEqual([]);
+    expect((await converge(sim)).log.join("\n")).not.toContain("skipped");
   });
 });
 
@@ -82,7 +80,7 @@ test("under a NetworkPolicy that denies everything, both tests are skipped", asy
   sim.cluster.probePods.areIsolated = true;
   sim.stack.patch("needsReboot");
   const log = (await converge(sim)).log.join("\n");
-  expect(log).toMatch(/w1: skipped the check.*: a new pod on it cannot be reached/);
+  expect(log).toMatch(/w1: skipped the check.*: a new pod on it cannot reach a new pod/);
   expect(log).toMatch(/w1: skipped the check.*: a new pod on it cannot resolve names/);
 });
 
@@ -92,6 +90,13 @@ test("in an air gap, the pod network is still tested, but DNS is not", async () 
   const run = await sim.up();
   expectFailed(run, ["rolled-back", { nodes: ["w1"], fact: "cannot be reached" }]);
   expect(run.log.join("\n")).toMatch(/skipped the check.*: it cannot pull the image for a test/);
+  expect(run.log.join("\n")).toContain("tested the pod network only with small packets");
+});
+
+test("in an air gap, the only control plane node has to reach a pod on a worker", async () => {
+  const sim = await smallCluster({ patches: ["deadNameserver"] });
+  sim.stack.patch("closedTunnelPort");
+  expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"], fact: "a new pod on w1: dial" }]);
 });
 
 test("one lost lookup before a change does not exempt the change from the test", async () => {
@@ -116,9 +121,9 @@ test.each([
   [5, "False"],
   [0, "Unknown"],
 ])(
-  "a connection to a pod that ends without an answer after %i s is %s",
+  "in an air gap, a connection to a pod that ends without an answer after %i s is %s",
   async (seconds, status) => {
-    const sim = await smallCluster();
+    const sim = await smallCluster({ patches: ["deadNameserver"] });
     sim.before(
       (call) => call.includes("/proxy/"),
       () => {
@@ -126,7 +131,7 @@ test.each([
         throw noAnswer;
       },
     );
-    const probed = { node: declaredNode(sim, "w1"), config: "", peers: [] };
+    const probed = { node: declaredNode(sim, "w1"), config: "", peers: [declaredNode(sim, "c1")] };
     const results = await answerOf(sim, (context) => runProbes(context, probed, ["PodReachable"]));
     expect(results).toMatchObject([{ status }]);
   },
@@ -143,7 +148,7 @@ test("a pod that gets no address says nothing about the network", async () => {
 test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {
   const sim = await smallCluster();
   sim.stack.patch("kubelet");
-  const calls = recordCalls(sim, /\/proxy\//);
+  const calls = recordCalls(sim, /\/proxy\/|POST .*services/);
   await converge(sim, { probeSubnet: "192.0.2.0/24" });
   expect(calls).toEqual([]);
 });

@@ -42,9 +42,7 @@ describe("a change to an address or volume that the cluster depends on", () => {
     nodeIP: { validSubnets },
   });
   const warningsFor = (before: object, after: object) =>
-    findRemovalWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]).map(
-      ({ message }) => message,
-    );
+    findRemovalWarnings(nodeWith(after), yaml(before)).map(({ message }) => message);
 
   test.each([
     ["a document", { kind: "Layer2VIPConfig", name: "192.0.2.100" }],

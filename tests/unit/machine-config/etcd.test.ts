@@ -58,9 +58,7 @@ const edits = [
 const allEdits = Object.assign({}, ...edits);
 
 const warningsFor = (active: string, machineConfig: string) =>
-  findRemovalWarnings({ machineConfig } as NodeSpec, active, ["192.0.2.1"]).map(
-    ({ message }) => message,
-  );
+  findRemovalWarnings({ machineConfig } as NodeSpec, active).map(({ message }) => message);
 
 describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as const)))(
   "from the %s form to the %s form",

@@ -1,0 +1,76 @@
+/**
+ * Compares a running node's links and addresses with its active config. Talos accepts any link's
+ * name, and reports no error if an upgrade has renamed the network card, or has dropped its driver.
+ */
+
+import { isIP } from "node:net";
+import { describeCards, findLinkUses, hasNoLink, linkIdOf } from "../../machine-config/links.ts";
+import { addressOfCidr, staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
+import { subnetContains } from "../../util/address.ts";
+import { truncate } from "../../util/redact.ts";
+import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+
+/** The addresses that Talos does not list among a machine's global ones. */
+const localSubnets = ["127.0.0.0/8", "169.254.0.0/16", "::1", "fe80::/10"];
+
+/**
+ * Reads `LinkPresent` for each link that a config uses, and `AddressPresent` for each of its static
+ * addresses and virtual IPs. Another node may hold a virtual IP, so that only needs its link.
+ *
+ * A False condition alone proves no damage, because a patch for several kinds of machine often
+ * names links that only some of them have.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+export async function readLinkConditions(
+  { talos, overrides: { probeSubnet } }: ReadContext,
+  node: NodeRef,
+  config: string,
+): Promise<Condition[]> {
+  if ((await findLinkUses(config, [])).length === 0) return [];
+  const [links, present] = await Promise.all([
+    talos.links(node.address, "configured"),
+    talos.addresses(node.address, "configured"),
+  ]);
+  const uses = await findLinkUses(config, links);
+  const own = truncate(describeCards(links), 300);
+
+  const ofLinks = [...new Set(uses.flatMap(({ cards }) => cards))].map((card) =>
+    condition(
+      nodeSubject(node, partOf(card)),
+      "LinkPresent",
+      uses.some(({ missing }) => missing.includes(card)) && {
+        reason: "Missing",
+        message: `it lacks the link ${card} that its config uses. It has ${own}`,
+      },
+    ),
+  );
+
+  const virtualIps = virtualIpsIn(config);
+  const isMissing = (address: string) =>
+    virtualIps.includes(address)
+      ? hasNoLink(uses, address)
+      : !present.map(addressOfCidr).includes(address);
+  const ofAddresses = [...new Set([...staticAddressesIn(config), ...virtualIps])]
+    .filter((address) => isIP(address) && !localSubnets.some((it) => subnetContains(it, address)))
+    // A copy of a cluster has the original's addresses only in its patches.
+    .filter((address) => !probeSubnet || subnetContains(probeSubnet, address))
+    .map((address) =>
+      condition(
+        nodeSubject(node, `${virtualIps.includes(address) ? "virtual-ip" : "address"}/${address}`),
+        "AddressPresent",
+        isMissing(address) && {
+          reason: "Missing",
+          message: virtualIps.includes(address)
+            ? `it has no link for the virtual IP ${address}`
+            : `it lacks the address ${address} that its config assigns`,
+        },
+      ),
+    );
+  return [...ofLinks, ...ofAddresses];
+}
+
+/** A card is a link's name, or the JSON of a legacy selector. */
+const partOf = (card: string) => `link/${linkIdOf(card.startsWith("{") ? JSON.parse(card) : card)}`;

@@ -1,0 +1,50 @@
+/**
+ * Plans the reboot of a node whose address changes. Talos moves the kubelet and etcd to a new
+ * address at once, but the API server and the CNI keep the address with which they have started.
+ * The node then looks healthy, although its pods are cut off (observed on Talos 1.14).
+ */
+
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { takesAddressAway } from "../../machine-config/node-address.ts";
+import { commandLine } from "../../util/command-line.ts";
+import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import { type Finding, warning } from "../model/finding.ts";
+import { startAddressOf } from "../model/node-state.ts";
+import { hasLostStartAddress, internalAddressesOf } from "../observe/kubernetes.ts";
+import { command } from "../stop/remedy.ts";
+
+/** Whether an edit takes away a node's InternalIP, or the one with which the node has started. */
+export const movesNodeIp = (
+  node: NodeRef,
+  kubeNode: KubernetesNode | undefined,
+  { active, config }: { readonly active: string; readonly config: string },
+) =>
+  kubeNode !== undefined &&
+  [startAddressOf(kubeNode) ?? [], internalAddressesOf(kubeNode)]
+    .flat()
+    .some((address) =>
+      takesAddressAway({ active, config, reachedAt: node.address }, address, "nodeIpSubnets"),
+    );
+
+/** Says why a node that moves has to reboot. */
+export function explainMove(
+  node: NodeSpec,
+  kubeNode: KubernetesNode | undefined,
+  active: string,
+): Finding[] {
+  const config = node.machineConfig;
+  if (
+    !hasLostStartAddress(node, kubeNode, active) &&
+    !movesNodeIp(node, kubeNode, { active, config })
+  )
+    return [];
+  return [
+    warning(
+      "it needs a reboot, because Kubernetes and the CNI only then use its new address everywhere",
+      command(
+        "If your talosconfig has the old address, run " +
+          `${commandLine("talosconfig")} --merge afterwards.`,
+      ),
+    ),
+  ];
+}
