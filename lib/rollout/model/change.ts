@@ -32,7 +32,11 @@ type ApplyStrategy =
 
 /** Selects how a planned config is sent to a node. */
 export function configChangeOf(
-  { mode, tryFirst }: { readonly mode: ConfigMode; readonly tryFirst: boolean },
+  {
+    mode,
+    tryFirst,
+    stagesLinks,
+  }: { readonly mode: ConfigMode; readonly tryFirst: boolean; readonly stagesLinks?: true },
   { active, talosVersion }: { readonly active: string; readonly talosVersion: string },
   config: string,
 ): ConfigChange {
@@ -44,7 +48,8 @@ export function configChangeOf(
   });
   if (mode !== "reboot") return change({ method: tryFirst ? "try" : "apply" });
   if (!tryFirst) return change({ method: "stage-and-reboot" });
-  return change({ method: "try-then-reboot", livePart: livePartOf(active, config, talosVersion) });
+  const livePart = livePartOf(active, config, talosVersion, stagesLinks);
+  return change({ method: "try-then-reboot", livePart });
 }
 
 /** What a change disrupts: nothing, some services, or the whole node. */

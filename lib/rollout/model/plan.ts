@@ -75,6 +75,8 @@ export type Action = {
       readonly mode: ConfigMode;
       /** Whether the config can cut the connection, and so is applied in try mode first. */
       readonly tryFirst: boolean;
+      /** Whether the changes of links wait for the reboot, and so are not tried (plan/move.ts). */
+      readonly stagesLinks?: true;
       readonly changes: readonly ShownChange[];
     }
   /**

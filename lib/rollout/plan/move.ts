@@ -5,9 +5,11 @@
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { isLinkChange, needsTry } from "../../machine-config/impact.ts";
 import { takesAddressAway } from "../../machine-config/node-address.ts";
+import type { SettingChange } from "../../machine-config/parse.ts";
 import { commandLine } from "../../util/command-line.ts";
-import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import { isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import { type Finding, warning } from "../model/finding.ts";
 import { startAddressOf } from "../model/node-state.ts";
 import { hasLostStartAddress, internalAddressesOf } from "../observe/kubernetes.ts";
@@ -25,6 +27,20 @@ export const movesNodeIp = (
     .some((address) =>
       takesAddressAway({ active, config, reachedAt: node.address }, address, "nodeIpSubnets"),
     );
+
+/**
+ * Returns how an edit that moves a node is applied. A control plane node must not lose its old address
+ * while it runs. Its Talos API forwards even the requests for the node itself, over a connection that
+ * stays open and has the old address as its source. So every request would hang (observed on Talos
+ * 1.14), and try mode could not be confirmed.
+ *
+ * @see `Director` in Talos's internal/app/apid/pkg/director/director.go
+ */
+export function planMove(node: NodeRef, changes: readonly SettingChange[], talosVersion: string) {
+  if (!isControlPlane(node)) return { mode: "reboot" } as const;
+  const others = changes.filter((change) => !isLinkChange(change));
+  return { mode: "reboot", tryFirst: needsTry(others, talosVersion), stagesLinks: true } as const;
+}
 
 /** Says why a node that moves has to reboot. */
 export function explainMove(

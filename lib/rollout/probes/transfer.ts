@@ -123,8 +123,9 @@ const podFaults = (server: string): Record<number, Fault> => ({
 });
 
 /**
- * Sends large requests from one node's own network to the other node's kubelet. Flannel keeps the
- * pods' MTU until it restarts, so after a wrong MTU only the nodes' own connections hang at first.
+ * Sends large requests from one node's own network to the other node's kubelet. After a wrong MTU,
+ * only the nodes' own connections may hang. Flannel keeps the pods' MTU until it restarts, and with
+ * Cilium 1.20 the pods' transfer has been seen to pass too.
  *
  * @returns Undefined unless large packets are certainly lost. A policy may refuse this pod.
  */

@@ -306,6 +306,16 @@ test("the last probes only warn if an unchanged node has lost its registry", asy
   expect((await converge(sim)).log.join("\n")).toMatch(/after this rollout: c1: .*pull/);
 });
 
+test("the last probes try a slow test pod again, instead of warning of it", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("kubelet", "w1");
+  sim.after(
+    (call) => call.startsWith("DELETE /apis/coordination"),
+    () => Object.assign(sim.cluster.probePods, { slowUntil: sim.cluster.scheduler.now + 55 }),
+  );
+  expect((await converge(sim)).log.join("\n")).not.toContain("after this rollout");
+});
+
 test("the last probes leave out a node whose failure the user has accepted", async () => {
   const sim = await smallCluster({ workers: 3 });
   sim.stack.patch("kubelet", "w1", "w2");

@@ -263,7 +263,8 @@ export class Machine {
 
   /** Whether phoebe can connect to the Talos API. */
   get isReachable(): boolean {
-    return this.stage !== "down" && !this.faults.has("unreachable") && !this.active?.breaks.access;
+    const isBlocked = this.faults.has("unreachable") || this.active?.breaks.access;
+    return this.stage !== "down" && !isBlocked && !this.network.hasStaleApi;
   }
 
   get isHealthy(): boolean {

@@ -18,6 +18,8 @@ export class Network {
   startedAt: string | undefined;
   /** The MTU that its CNI has found at its start. */
   startedWithMtu = 1500;
+  /** Whether it has had another address beside `startedAt`. */
+  #hadSecond = false;
   readonly #machine: Machine;
 
   constructor(machine: Machine) {
@@ -59,6 +61,14 @@ export class Network {
     return this.startedAt !== undefined && !this.has(this.startedAt);
   }
 
+  /**
+   * Whether its Talos API hangs. A control plane node forwards requests to itself, and the connection
+   * to a second address has the first one as its source.
+   */
+  get hasStaleApi(): boolean {
+    return this.#hadSecond && this.#machine.isControlPlane && this.hasStaleAddress;
+  }
+
   /** Whether a name in its config leads to a link that it has. */
   hasLink(name: string): boolean {
     const { active, links } = this.#machine;
@@ -73,7 +83,8 @@ export class Network {
 
   reconcile(): void {
     const { runsServices, active, mtu, address } = this.#machine;
-    if (!runsServices) this.startedAt = undefined;
+    if (!runsServices) [this.startedAt, this.#hadSecond] = [undefined, false];
+    else if (active?.staticLinks.length) this.#hadSecond ||= this.cidrs.length > 1;
     if (!runsServices || this.startedAt) return;
     this.startedAt = this.#matching(active?.machine.kubelet?.nodeIP?.validSubnets)[0] ?? address;
     this.startedWithMtu = mtu;

@@ -47,6 +47,18 @@ test.each([
   await expectSettled(sim);
 });
 
+test("a control plane node that moves still tries the rest of its edit", async () => {
+  const sim = await smallCluster({ controlPlane: 3 });
+  declare(sim, "c2", "192.0.2.12", "192.0.2.50");
+  await converge(sim);
+  declare(sim, "c2", "192.0.2.50");
+  sim.stack.patch("lockOut", "c2");
+  expectFailed(await sim.up(), ["config-reverted"]);
+  sim.stack.revert("lockOut");
+  sim.stack.patch("network", "c2");
+  await converge(sim);
+});
+
 test("a lower address needs the override in the first run, and a reboot in the second", async () => {
   const sim = await smallCluster({ controlPlane: 3 });
   declare(sim, "c2", "192.0.2.12", "192.0.2.5");
