@@ -29,10 +29,10 @@ export const movesNodeIp = (
     );
 
 /**
- * Returns how an edit that moves a node is applied. A control plane node must not lose its old address
- * while it runs. Its Talos API forwards even the requests for the node itself, over a connection that
- * stays open and has the old address as its source. So every request would hang (observed on Talos
- * 1.14), and try mode could not be confirmed.
+ * Returns how an edit that moves a node is applied. A control plane node must not lose its old
+ * address while it runs. Its Talos API forwards even the requests for the node itself, over a
+ * connection that stays open and has the old address as its source. So every request would hang
+ * (observed on Talos 1.14), and try mode could not be confirmed.
  *
  * @see `Director` in Talos's internal/app/apid/pkg/director/director.go
  */

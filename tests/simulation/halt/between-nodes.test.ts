@@ -309,9 +309,10 @@ test("the last probes only warn if an unchanged node has lost its registry", asy
 test("the last probes try a slow test pod again, instead of warning of it", async () => {
   const sim = await smallCluster();
   sim.stack.patch("kubelet", "w1");
-  sim.after(
-    (call) => call.startsWith("DELETE /apis/coordination"),
-    () => Object.assign(sim.cluster.probePods, { slowUntil: sim.cluster.scheduler.now + 55 }),
+  // w1 has passed its own probes by then, and awaits its second health check.
+  const { probePods, scheduler } = sim.cluster;
+  sim.after("applyConfig w1", () =>
+    sim.later(25, () => Object.assign(probePods, { slowUntil: scheduler.now + 80 })),
   );
   expect((await converge(sim)).log.join("\n")).not.toContain("after this rollout");
 });

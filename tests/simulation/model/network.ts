@@ -62,8 +62,8 @@ export class Network {
   }
 
   /**
-   * Whether its Talos API hangs. A control plane node forwards requests to itself, and the connection
-   * to a second address has the first one as its source.
+   * Whether its Talos API hangs. A control plane node forwards requests to itself, and the
+   * connection to a second address has the first one as its source.
    */
   get hasStaleApi(): boolean {
     return this.#hadSecond && this.#machine.isControlPlane && this.hasStaleAddress;
