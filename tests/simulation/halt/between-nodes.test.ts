@@ -14,6 +14,7 @@ import {
   expectFailed,
   expectStopped,
   killUpAfter,
+  rewriteApi,
   smallCluster,
 } from "../support/helpers.ts";
 import { recordUp } from "../support/record-up.ts";
@@ -308,12 +309,18 @@ test("the last probes only warn if an unchanged node has lost its registry", asy
 
 test("the last probes try a slow test pod again, instead of warning of it", async () => {
   const sim = await smallCluster();
-  sim.stack.patch("kubelet", "w1");
-  // w1 has passed its own probes by then, and awaits its second health check.
-  const { probePods, scheduler } = sim.cluster;
-  sim.after("applyConfig w1", () =>
-    sim.later(25, () => Object.assign(probePods, { slowUntil: scheduler.now + 80 })),
-  );
+  sim.stack.node("w1").talosVersion = "v1.14.2";
+  // The upgrade's last write comes after w1 has passed its own probes.
+  const { scheduler } = sim.cluster;
+  let slowUntil = 0;
+  sim.after("applyConfig w1 no-reboot", () => {
+    slowUntil = scheduler.now + 80;
+  });
+  // Only the pods that connect to the outside are slow.
+  rewriteApi(/\/pods\/phoebe-probe-\d+$/, (pod) => {
+    const isEgress = pod.spec?.containers[0].command?.includes("registry.k8s.io");
+    return isEgress && scheduler.now < slowUntil ? { ...pod, status: {} } : pod;
+  });
   expect((await converge(sim)).log.join("\n")).not.toContain("after this rollout");
 });
 
