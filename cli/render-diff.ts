@@ -2,12 +2,12 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { ExecaError, execa } from "execa";
+import { execa } from "execa";
 import { argv } from "../lib/clients/arguments.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { stackFiles } from "../lib/config/settings.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
-import { removeWorktree, safeGitOptions } from "../lib/util/git.ts";
+import { environmentOutsideRepository, removeWorktree, runGit } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { filterText } from "../lib/util/redact.ts";
 import { forStream, screenStyle as style } from "../lib/util/style.ts";
@@ -30,14 +30,15 @@ export async function diffAgainst(
     if (hasStack(project, stack)) {
       const args = ["render", "--out", before, ...(stack ? ["--stack", stack] : [])];
       const script = prepareCliScript(project);
-      const options = { cwd: project, cancelSignal, reject: false };
+      const env = environmentOutsideRepository();
+      const options = { cwd: project, env, extendEnv: false, cancelSignal, reject: false };
       const { failed, stderr } = await execa(process.execPath, [script, ...args], options);
       // This is no error of the working tree, which may correct the other commit's mistake, revert
       // its newer Talos, or adapt its files to a new version of phoebe.
       if (failed) throw new UncheckedError(`Cannot compare with ${commit}: ${stderr}`);
     }
     writeCurrent(join(folder, "after"));
-    return { patch: await formatPatch(folder), nodes: await compareNodes(folder) };
+    return { patch: formatPatch(folder), nodes: compareNodes(folder) };
   });
 }
 
@@ -52,17 +53,20 @@ export async function withCheckout<T>(
   compare: (project: string, folder: string, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const cancelSignal = abortOnSignals();
-  const run = execa({ cwd: projectRoot, cancelSignal });
+  const git = (args: readonly string[]) => {
+    const { status, stdout, stderr } = runGit(projectRoot, ...args);
+    if (status !== 0) throw new UserError(`Cannot compare with ${commit}: ${stderr.trim()}`);
+    return stdout.replace(/\n$/, "");
+  };
   const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
   const checkout = join(folder, "checkout");
   try {
-    const { stdout: prefix } = await run`git ${safeGitOptions} rev-parse --show-prefix`;
-    await run("git", argv`worktree add --quiet --detach ${checkout} ${commit}`);
+    const prefix = git(argv`rev-parse --show-prefix`);
+    git(argv`worktree add --quiet --detach ${checkout} ${commit}`);
     return await compare(join(checkout, prefix), folder, cancelSignal);
   } catch (error) {
     cancelSignal.throwIfAborted();
-    if (!(error instanceof ExecaError)) throw error;
-    throw new UserError(`Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`);
+    throw error;
   } finally {
     removeWorktree(projectRoot, checkout);
     rmSync(folder, { recursive: true, force: true });
@@ -86,20 +90,20 @@ function prepareCliScript(project: string): string {
 }
 
 /** Runs `git diff` on the folders `before` and `after`. */
-async function diffFolders(cwd: string, ...format: string[]): Promise<string> {
+function diffFolders(cwd: string, ...format: string[]): string {
   const flags = ["--no-index", "--no-ext-diff", "--no-color", "--find-renames", ...format];
-  const result = await execa("git", ["diff", ...flags, "before", "after"], { cwd, reject: false });
+  const { status, stdout, stderr } = runGit(cwd, "diff", ...flags, "before", "after");
   // Exit code 1 means that there are differences.
-  if (result.failed && result.exitCode !== 1) throw result;
-  return result.stdout;
+  if (status !== 0 && status !== 1) throw new UserError(`git diff failed: ${stderr.trim()}`);
+  return stdout.replace(/\n$/, "");
 }
 
 /** Compares each node's configs. git pairs the files, because it recognizes a renamed node. */
-async function compareNodes(folder: string): Promise<NodeDiff[]> {
+function compareNodes(folder: string): NodeDiff[] {
   const read = (side: string, name: string | undefined) =>
     name ? filterText(readFileSync(join(folder, side, `${name}.yaml`), "utf8")) : "";
   // Each entry is `<status>\t<path>`, with a second path if the file was renamed.
-  const entries = (await diffFolders(folder, "--name-status")).split("\n").filter(Boolean);
+  const entries = diffFolders(folder, "--name-status").split("\n").filter(Boolean);
   return entries.map((entry) => {
     const [status, ...paths] = entry.split("\t");
     const names = paths.map((path) => path.replace(/^\w+\/|\.yaml$/g, ""));
@@ -109,8 +113,8 @@ async function compareNodes(folder: string): Promise<NodeDiff[]> {
   });
 }
 
-async function formatPatch(folder: string): Promise<string> {
-  const patch = await diffFolders(folder, "--no-prefix", "--unified=5");
+function formatPatch(folder: string): string {
+  const patch = diffFolders(folder, "--no-prefix", "--unified=5");
   // git's own colors are configurable, and the output filter would print them as text.
   return patch.replace(/^[-+].*/gm, (line) =>
     forStream(line.startsWith("+") ? style.good(line) : style.removed(line)),

@@ -1,25 +1,66 @@
 /** Queries the git repository around a project. */
 import { spawnSync } from "node:child_process";
 import { type BigIntStats, existsSync, lstatSync, realpathSync } from "node:fs";
+import { devNull } from "node:os";
 import { dirname, join, relative, resolve, sep } from "node:path";
 import { UserError } from "./errors.ts";
 
 /**
- * A commit can add a folder that looks like a bare repository. Without these options, git would
- * take it for one, and run the commands in its config.
+ * The variables that tell git where a repository's parts are, or how to read paths. git sets them
+ * for its hooks and for `git rebase --exec`, and so do some editors.
+ *
+ * @see https://git-scm.com/docs/githooks#_description
  */
-export const safeGitOptions = ["-c", "safe.bareRepository=explicit"];
+const repositoryVariables = [
+  /^GIT_(DIR|COMMON_DIR|(IMPLICIT_)?WORK_TREE|PREFIX|(INDEX|GRAFT|SHALLOW)_FILE)$/,
+  /^GIT_(OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES|\w+_PATHSPECS)$/,
+];
 
-/** Runs git without throwing. `status` is null if git is not installed. */
-function runGit(cwd: string, ...args: string[]) {
-  // The default buffer would silently truncate the output in a large repository.
-  const maxBuffer = Number.POSITIVE_INFINITY;
-  const { status, stdout, stderr } = spawnSync("git", [...safeGitOptions, ...args], {
+/** Returns this process's environment, without what would lead git to another repository. */
+export function environmentOutsideRepository(): NodeJS.ProcessEnv {
+  const isKept = (name: string) => !repositoryVariables.some((pattern) => pattern.test(name));
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => isKept(name)));
+}
+
+/**
+ * Returns the environment in which git finds the repository of an existing folder, or undefined if
+ * the folder is in none. `GIT_DIR` and `GIT_WORK_TREE` count only if no `.git` is around it.
+ */
+function environmentIn(folder: string): NodeJS.ProcessEnv | undefined {
+  const real = realpathSync.native(folder);
+  if (existsSync(join(findGitRoot(real), ".git"))) return environmentOutsideRepository();
+  const { GIT_DIR: gitDir, GIT_WORK_TREE: workTree } = process.env;
+  if (!gitDir || !workTree || !existsSync(workTree)) return undefined;
+  if (!isInside(realpathSync.native(workTree), real)) return undefined;
+  const location = { GIT_DIR: resolve(gitDir), GIT_WORK_TREE: resolve(workTree) };
+  return { ...environmentOutsideRepository(), ...location };
+}
+
+/** Whether an existing folder is in a git repository. This does not run git. */
+export const isInRepository = (folder: string) => environmentIn(folder) !== undefined;
+
+/**
+ * Runs git on the repository around a folder, without throwing. Nothing else in phoebe starts git.
+ *
+ * @returns `status` is null if git is not installed or was killed, and `stderr` then says so.
+ */
+export function runGit(cwd: string, ...args: string[]) {
+  const options = [
+    // A commit can add a folder that looks like a bare repository. git would otherwise take it for
+    // one, and run the commands in its config.
+    ...["-c", "safe.bareRepository=explicit"],
+    // The user's hooks are not meant for phoebe's temporary checkouts.
+    ...["-c", `core.hooksPath=${devNull}`],
+  ];
+  const { status, signal, stdout, stderr } = spawnSync("git", [...options, ...args], {
     cwd,
+    env: (existsSync(cwd) && environmentIn(cwd)) || environmentOutsideRepository(),
     encoding: "utf8",
-    maxBuffer,
+    // The default buffer would silently truncate the output in a large repository.
+    maxBuffer: Number.POSITIVE_INFINITY,
   });
-  return { status, stdout: stdout ?? "", stderr: stderr ?? "git cannot be run. Install it." };
+  const failure = signal ? `git was ended by ${signal}` : "git cannot be run. Install it";
+  return { status, stdout: stdout ?? "", stderr: status === null ? failure : stderr };
 }
 
 /** Whether git confirms that it ignores a path. A tracked file is never ignored. */
@@ -28,7 +69,9 @@ export const isIgnored = (folder: string, path: string): boolean =>
 
 /** Whether git confirms that paths have neither unstaged changes nor untracked files. */
 export function matchesIndex(folder: string, paths: readonly string[]): boolean {
-  const { status, stdout } = runGit(folder, "status", "--porcelain", "--", ...paths);
+  // The user's config may hide untracked files.
+  const options = ["--porcelain", "--untracked-files=normal"];
+  const { status, stdout } = runGit(folder, "status", ...options, "--", ...paths);
   // The second column compares the working tree with the index.
   return status === 0 && stdout.split("\n").every((line) => line === "" || line[1] === " ");
 }

@@ -1,9 +1,8 @@
 /** Keeps files that hold secrets in plain text away from git and from other users. */
-import { spawnSync } from "node:child_process";
 import { existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
-import { findGitRoot, isInside } from "../../util/git.ts";
+import { findGitRoot, isInRepository, runGit } from "../../util/git.ts";
 
 /** Why git might commit a file. `path` has no symbolic links. */
 type CommitRisk = { readonly path: string } & (
@@ -18,25 +17,19 @@ type CommitRisk = { readonly path: string } & (
 export function findCommitRisk(file: string): CommitRisk | undefined {
   // git stores a link as a link, so only the place of the content matters.
   const { folder, path } = locate(resolve(file));
-  const env = gitEnvironmentFor(folder);
-  if (!env) return undefined;
+  if (!isInRepository(folder)) return undefined;
   // In a folder that a commit has made look like a bare repository, git would obey its config.
   const cwd = findGitRoot(folder);
-  const git = (...args: string[]) =>
-    spawnSync("git", [...args, "--", `./${relative(cwd, path)}`], {
-      cwd,
-      env,
-      encoding: "utf8",
-    });
+  const git = (...args: string[]) => runGit(cwd, ...args, "--", `./${relative(cwd, path)}`);
 
-  const { status, stderr, error } = git("check-ignore", "--quiet");
+  const { status, stderr } = git("check-ignore", "--quiet");
   if (status === 0) return undefined;
   if (status === 1) {
     const isTracked = git("--literal-pathspecs", "ls-files", "--error-unmatch").status === 0;
     return { path, type: isTracked ? "tracked" : "not-ignored" };
   }
   // git's message includes the remedy, such as safe.directory in a dev container.
-  const reason = error ? "git cannot be run. Install it" : stderr.trim().replace(/\s+/g, " ");
+  const reason = stderr.trim().replace(/\s+/g, " ");
   return { path, type: "unknown", reason: reason || "git failed without a message" };
 }
 
@@ -48,15 +41,6 @@ function locate(path: string): { folder: string; path: string } {
   }
   const parent = locate(dirname(path));
   return { folder: parent.folder, path: join(parent.path, basename(path)) };
-}
-
-/** Returns the environment in which git finds a folder's repository, or undefined if it has none. */
-function gitEnvironmentFor(folder: string): NodeJS.ProcessEnv | undefined {
-  // In a git hook these describe the hook's repository, and may be relative to its root.
-  const { GIT_DIR: gitDir, GIT_WORK_TREE: workTree, GIT_INDEX_FILE: _, ...env } = process.env;
-  if (existsSync(join(findGitRoot(folder), ".git"))) return env;
-  if (!gitDir || !workTree || !isInside(locate(resolve(workTree)).path, folder)) return undefined;
-  return { ...env, GIT_DIR: resolve(gitDir), GIT_WORK_TREE: resolve(workTree) };
 }
 
 /**

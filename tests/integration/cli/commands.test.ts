@@ -7,6 +7,7 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
+import { quote, writeScript } from "../../../lab/shell.ts";
 import { defaultSettings, git, stackFile } from "../../project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
@@ -102,6 +103,26 @@ test("render --diff works in a subfolder of the repository, and leaves no worktr
   expect(stdout).toMatch(/\+\+\+ after\/home\/c1.yaml.*\n- +- time.example\n\+ +- new\n/s);
   expect((await run`git worktree list`).stdout.split("\n")).toHaveLength(1);
 });
+
+test.each([["--all"], ["patches"]])(
+  "render --diff in a pre-commit hook leaves git commit %s its files",
+  (argument) => {
+    const { root } = cliProject();
+    git(root, "init");
+    git(root, "add", ".");
+    git(root, "commit", "--message=first");
+    const main = quote(join(process.cwd(), "cli/main.ts"));
+    writeScript(join(root, ".git/hooks/pre-commit"), [`node ${main} render --diff HEAD`]);
+    writeScript(join(root, ".git/hooks/post-checkout"), ["exit 1"]);
+    writeFileSync(join(root, "patches/global/time.yaml"), "machine: { time: { servers: [new] } }");
+
+    git(root, "commit", "--message=second", argument);
+
+    expect(String(git(root, "diff", "--name-only", "HEAD~", "HEAD")).trim()).toBe(
+      "patches/global/time.yaml",
+    );
+  },
+);
 
 test("render --diff prints colors on a terminal, and none as text", async () => {
   const { root } = cliProject();
