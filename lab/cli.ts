@@ -71,10 +71,11 @@ function defineLifecycle(lab: LabProgram): void {
 
 function defineUtilities(lab: PhoebeCommand): void {
   lab
-    .command("env")
-    .description("print shell commands that point phoebe, pulumi, kubectl and talosctl at the lab")
-    .example('eval "$(npm run --silent lab -- env)"')
-    .runs(async () => (await load()).env);
+    .command("shell")
+    .description("open a shell in which phoebe, pulumi, kubectl and talosctl use the lab")
+    .example("npm run lab -- shell")
+    .example("echo kubectl get nodes | npm run lab -- shell")
+    .runs(async () => (await load()).shell);
   lab
     .command("fault")
     .description("inject a fault into a machine, or clear it")

@@ -1,6 +1,7 @@
 /** The lab's commands. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { exitCodes } from "../cli/exit-codes.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { UserError } from "../lib/util/errors.ts";
@@ -21,8 +22,9 @@ import { log } from "./log.ts";
 import { describeNewerTalos } from "./newer-talos.ts";
 import { prepareTools } from "./prepare.ts";
 import { phoebeOfProject } from "./project.ts";
-import { labVariables, processEnvironment, shellCommands } from "./pulumi.ts";
+import { labEnvironment, processEnvironment } from "./pulumi.ts";
 import { readDeclaredSettings } from "./settings.ts";
+import { isLabShell } from "./shell.ts";
 import { ensureSimulator, simulatorPath } from "./simulator.ts";
 import { type DerivedStack, deriveStack } from "./stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "./start.ts";
@@ -87,12 +89,12 @@ function reportEndpoint({ cluster, replacedEndpoint }: Omit<DerivedStack, "text"
 }
 
 function formatShellHint(folder: string, stack: string): string {
-  const current = process.env.PULUMI_OPTION_STACK ?? stack;
-  const purpose =
-    current === stack
-      ? "To use phoebe, pulumi, kubectl and talosctl with the lab in this shell:"
-      : `This shell still uses the stack ${current}. To switch to ${stack}:`;
-  return `${purpose}\n  eval "$(${labCommand(folder, "env")})"`;
+  const command = labCommand(folder, "shell");
+  if (!isLabShell())
+    return `To use phoebe, pulumi, kubectl and talosctl with the lab, open its shell:\n  ${command}`;
+  if (process.env.PULUMI_OPTION_CONFIG_FILE === labStackFile(folder, stack))
+    return "In this shell, phoebe, pulumi, kubectl and talosctl use the lab.";
+  return `This shell uses another stack. To switch to ${stack}, type exit, and run:\n  ${command}`;
 }
 
 /** Stops the machines, which keep their disks. */
@@ -106,7 +108,7 @@ export async function stop(options: LabOptions): Promise<void> {
 export async function labReset(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
   await withLabLock(folder, () => resetLab(folder));
-  log("Deleted the lab's machines, snapshots and state. Close any shell that used them.");
+  log("Deleted the lab's machines, snapshots and state. If you are in its shell, type exit.");
 }
 
 /** Applies edits of the stack to a running lab. */
@@ -133,13 +135,28 @@ export async function build(
   if (options.all) await ensureTools([...kubernetesVersions().map(kubernetes), helmCli(4)]);
 }
 
-/** Prints commands for `eval` that point a shell at the lab. */
-export async function env(options: LabOptions): Promise<void> {
+/**
+ * Opens a shell for the lab, and returns its exit code. The shell reads none of the user's startup
+ * files, because the hooks of mise and direnv would point it at the real cluster again.
+ */
+export async function shell(options: LabOptions): Promise<number> {
   const folder = labFolder(options);
   const stack = options.stack ?? readLab(folder)?.stack;
   if (!stack || !existsSync(labStackFile(folder, stack)))
     throw new UserError(`No lab has been started. Run: ${labCommand(folder, "up")}`);
-  console.log(shellCommands(labVariables(folder, stack)).join("\n"));
+  if (process.stdin.isTTY)
+    log(`In this shell, your tools use the lab's stack ${stack}. To leave it, type exit.`);
+  const { status, error } = spawnSync("bash", ["--norc"], {
+    env: {
+      ...labEnvironment(folder, stack),
+      PS1: "(lab) \\W \\$ ",
+      // Commands that were meant for the lab stay out of the user's own history.
+      HISTFILE: join(folder, "shell-history"),
+    },
+    stdio: "inherit",
+  });
+  if (error) throw new UserError(`The lab's shell needs bash: ${error.message}`);
+  return status ?? exitCodes.error;
 }
 
 /** Injects a fault into a machine, or lists the kinds of fault. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { UserError } from "../lib/util/errors.ts";
 import { labCommand } from "./folder.ts";
-import { labVariables } from "./pulumi.ts";
+import { labEnvironment } from "./pulumi.ts";
 import { simulatorPath } from "./simulator.ts";
 
 /** The state of a simulated machine. */
@@ -41,7 +41,7 @@ export async function startMachines(folder: string): Promise<void> {
   const child = spawn(simulatorPath, [folder], {
     cwd: "/",
     detached: true,
-    env: { ...process.env, ...labVariables(folder, "") },
+    env: labEnvironment(folder, ""),
     stdio: ["ignore", "pipe", log],
   });
   closeSync(log);

@@ -49,8 +49,7 @@ export function labCommand(folder: string, subcommand: string): string {
   const option = folder === defaultFolder ? "" : ` --dir ${folder}`;
   if (projectRoot !== packageRoot)
     return `node ${packageScript("lab/main.ts")} ${subcommand}${option}`;
-  // The shell evaluates what `env` prints, so npm must add nothing to it.
-  return `npm run ${subcommand === "env" ? "--silent " : ""}lab -- ${subcommand}${option}`;
+  return `npm run lab -- ${subcommand}${option}`;
 }
 
 /**

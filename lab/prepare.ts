@@ -104,6 +104,8 @@ function formatSetup(downloads: readonly string[], builds: readonly string[]): s
 function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: string): void {
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   const targets = {
+    // A version manager's shim for Node.js would set the user's variables again.
+    node: process.execPath,
     talosctl: programOf(talosctl),
     // Helm 4 would lengthen the first run, so only `lab build --all` installs it.
     helm: process.env.LAB_HELM || programOf(helmCli(), "helm"),

@@ -44,32 +44,33 @@ export function labVariables(folder: string, stack: string): Record<string, stri
     KUBECONFIG: join(folder, `kubeconfig.${stack}`),
     KUBECACHEDIR: join(folder, "kubectl"),
     TALOSCONFIG: join(folder, `talosconfig.${stack}`),
+    // While that file is missing, talosctl would fall back on ~/.talos/config.
+    TALOS_HOME: join(folder, "talosctl"),
   };
 }
 
-/** Matches the variables that a lab must not inherit: they could point it at a real backend. */
-const isPulumiVariable = (name: string) => name.startsWith("PULUMI_");
+/** The variables that a lab does not inherit. */
+const withheldVariables = [
+  // These lead to a real backend, cluster or vault.
+  /^(PULUMI_|HELM_(KUBE|NAMESPACE|DRIVER)|KUBERNETES_|OP_|SOPS_)/,
+  // These run the user's code in bash, which could set the others again.
+  /^(PROMPT_COMMAND$|BASH_ENV$|BASH_FUNC_)/,
+  // `npm run` sets these for its own script only.
+  /^(INIT_CWD$|npm_(?!config_)|npm_config_(local_prefix|omit_lockfile_registry_resolved)$)/,
+];
 
-/** The complete environment for a process that a lab command starts. */
-export function processEnvironment(folder: string, stack: string): NodeJS.ProcessEnv {
-  const inherited = Object.entries(process.env).filter(([name]) => !isPulumiVariable(name));
-  return {
-    ...Object.fromEntries(inherited),
-    ...labVariables(folder, stack),
-    // Skip `npm run lab -- sync`, which would wait forever for the lock that this command holds.
-    LAB_SYNCED: "1",
-  };
-}
-
-/** Shell commands that export the variables and unset all other Pulumi variables. */
-export function shellCommands(variables: Readonly<Record<string, string>>): string[] {
-  const conflicting = Object.keys(process.env).filter(
-    (name) => isPulumiVariable(name) && !(name in variables),
+/** The complete environment of everything that a lab starts. */
+export function labEnvironment(folder: string, stack: string): NodeJS.ProcessEnv {
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !withheldVariables.some((pattern) => pattern.test(name)),
   );
-  return [
-    ...conflicting.map((name) => `unset ${name}`),
-    ...Object.entries(variables).map(([name, value]) => `export ${name}=${quote(value)}`),
-  ];
+  return { ...Object.fromEntries(inherited), ...labVariables(folder, stack) };
+}
+
+/** The environment for Pulumi and phoebe, if a lab command starts them. */
+export function processEnvironment(folder: string, stack: string): NodeJS.ProcessEnv {
+  // Skip `npm run lab -- sync`, which would wait forever for the lock that this command holds.
+  return { ...labEnvironment(folder, stack), LAB_SYNCED: "1" };
 }
 
 /**
@@ -111,7 +112,7 @@ function writeSyncScript(folder: string, stack: string, { patches, apps }: Clust
   ]
     .flat()
     .map((path) => quote(resolve(projectRoot, path)));
-  const hint = `To use ${stack} in this shell: eval "$(${labCommand(folder, "env")})"`;
+  const hint = `To use ${stack}, type exit, and run: ${labCommand(folder, "shell")}`;
   const sync = [packageScript("lab/main.ts"), "sync", "--dir", folder, "--stack", stack];
   writeScript(syncScriptOf(folder), [
     '[ -z "$LAB_SYNCED" ] || exit 0',

@@ -30,7 +30,7 @@ export interface SettingsSource {
 }
 
 /**
- * Reads a stack's settings with their `secure:` and ESC values. After `npm run lab -- env`, a shell
+ * Reads a stack's settings with their `secure:` and ESC values. The lab's shell
  * cannot reach the user's Pulumi backend, so the values are saved in `folder`, where other users
  * cannot read them and git ignores them. Values that cannot be read stay encrypted.
  */

@@ -15,7 +15,7 @@ export function writeScript(path: string, lines: readonly string[]): void {
 /** The script that updates the lab's copy of the stack file after the user has edited the stack. */
 export const syncScriptOf = (folder: string) => join(folder, "commands/phoebe-lab-sync");
 
-/** Whether `npm run lab -- env` has pointed this shell at a lab. */
+/** Whether this process runs in the shell that `npm run lab -- shell` opens. */
 export function isLabShell(): boolean {
   const file = process.env.PULUMI_OPTION_CONFIG_FILE;
   return Boolean(file && existsSync(syncScriptOf(dirname(file))));

@@ -55,7 +55,7 @@ async function recordRun(version: string, command: string): Promise<void> {
 }
 
 if (!process.env.KUBECONFIG?.includes(".lab"))
-  throw new Error('Start a lab first: npm run lab && eval "$(npm run --silent lab -- env)"');
+  throw new Error("Run this in a lab's shell: npm run lab && npm run lab -- shell");
 
 const original = readFileSync(stackFile);
 process.on("exit", () => writeFileSync(stackFile, original));

@@ -62,6 +62,21 @@ interface LabOptions {
   readonly snapshot?: string;
 }
 
+/** Returns the variables that the shell of a project's lab adds to this process's, or changes. */
+export async function variablesOfLabShell(
+  project: string,
+  ...options: string[]
+): Promise<Record<string, string>> {
+  const { stdout } = await execa("node", [join(root, "lab/main.ts"), "shell", ...options], {
+    cwd: project,
+    input: "node --print 'JSON.stringify(process.env)'",
+  });
+  const variables = Object.entries<string>(JSON.parse(stdout));
+  return Object.fromEntries(
+    variables.filter(([name, value]) => name !== "PWD" && process.env[name] !== value),
+  );
+}
+
 /** Drives a lab through the same commands that a user runs. */
 export class Lab {
   readonly name: string;
@@ -163,10 +178,7 @@ export class Lab {
     await this.command("start", ...args);
     if (this.#environment.PULUMI_OPTION_STACK === this.#stack) return;
 
-    const exports = await this.#runLabCli(["env", "--dir", this.folder]);
-    this.#environment = Object.fromEntries(
-      [...exports.matchAll(/^export ([A-Z_]+)='(.*)'$/gm)].map(([, key, value]) => [key, value]),
-    );
+    this.#environment = await variablesOfLabShell(this.#project, "--dir", this.folder);
   }
 
   /** Switches to another stack of the project that uses the same machines. */

@@ -19,7 +19,7 @@ import { toolCache } from "../../lab/tools.ts";
 import lockFile from "../../package-lock.json" with { type: "json" };
 import { programExample, unitTestExample } from "../unit/docs/program-examples.ts";
 import { workload } from "./fixtures.ts";
-import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
+import { Lab, nodes, root, step, variablesOfLabShell, virtualIpPatch } from "./lab.ts";
 import { commit, git } from "./repository.ts";
 
 const helmRelease = "kubernetes/apps/kube-system/cilium/app/helmrelease.yaml";
@@ -95,8 +95,7 @@ class Shell {
    */
   async inLab(cwd = this.cwd): Promise<Shell> {
     const shell = new Shell(cwd);
-    const exports = (await this.lab("env")).matchAll(/^export (\w+)='?(.*?)'?$/gm);
-    for (const [, name = "", value = ""] of exports) shell.env[name] = value;
+    Object.assign(shell.env, await variablesOfLabShell(this.cwd));
     shell.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH = "";
     return shell;
   }

@@ -1,7 +1,7 @@
 import { readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { type LabOptions, labStackFile, selectLab, writeLab } from "../../../lab/folder.ts";
 import { installPlugins } from "../../../lab/install-plugins.ts";
 import { labVariables, writeShellWrappers } from "../../../lab/pulumi.ts";
@@ -27,6 +27,48 @@ test("in a lab's shell, phoebe first updates the lab for a command that uses the
 
 test("in a lab's shell, phoebe checks files without updating the lab", async () => {
   expect(await shellOfLab()("validate", "--help")).toMatchObject({ exitCode: 0, stderr: "" });
+});
+
+describe("the lab's shell", () => {
+  /** Runs commands in the shell of a lab that has no cluster yet, for a user with these variables. */
+  function runInShell(input: string, env: Record<string, string>) {
+    const cwd = project({ "Pulumi.yaml": "name: infra\n", ".lab/Pulumi.home.yaml": "" });
+    const args = [join(packageRoot, "lab/main.ts"), "shell", "--stack=home"];
+    return execa("node", args, { cwd, env, input, reject: false });
+  }
+
+  test("has nothing that leads to the user's cluster, backend or vault", async () => {
+    const names = [
+      ...["KUBECONFIG", "TALOSCONFIG", "HELM_KUBEAPISERVER", "KUBERNETES_SERVICE_HOST"],
+      ...["PULUMI_BACKEND_URL", "PULUMI_ACCESS_TOKEN", "OP_SERVICE_ACCOUNT_TOKEN", "SOPS_AGE_KEY"],
+    ];
+    const env = { ...Object.fromEntries(names.map((name) => [name, "REAL"])), EDITOR: "ed" };
+    const { stdout } = await runInShell("env", env);
+    expect(stdout).toContain("EDITOR=ed");
+    expect(stdout).not.toContain("REAL");
+  });
+
+  test("runs none of the user's hooks and functions", async () => {
+    const hook = "export KUBECONFIG=REAL";
+    const env = {
+      BASH_ENV: join(project({ hook }), "hook"),
+      PROMPT_COMMAND: hook,
+      "BASH_FUNC_cd%%": `() { ${hook}; }`,
+    };
+    const { stdout } = await runInShell("cd patches; env", env);
+    expect(stdout).toMatch(/^KUBECONFIG=.*kubeconfig\.home$/m);
+    expect(stdout).not.toContain("REAL");
+  });
+
+  test("keeps talosctl from the user's talosconfig while the lab has none", async () => {
+    const HOME = project({ ".talos/config": "context: REAL\ncontexts: { REAL: {} }\n" });
+    const { stdout, exitCode } = await runInShell("talosctl config contexts", { HOME });
+    expect([exitCode, stdout]).toEqual([0, expect.not.stringContaining("REAL")]);
+  });
+
+  test("exits with the code of its last command", async () => {
+    expect((await runInShell("exit 7", {})).exitCode).toBe(7);
+  });
 });
 
 test("--stand-ins lasts, and keeps a lab away from the plugins that were downloaded", async () => {

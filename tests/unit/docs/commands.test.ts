@@ -69,9 +69,14 @@ test.each([
   "A=b phoebe status --yaml",
   "phoebe restore",
   "phoebe lab",
-  'eval "$(npm run --silent lab -- environment)"',
+  "npm run lab -- shel",
 ])("the check rejects %s", (line) => {
   expect(usageErrors([line])).toHaveLength(1);
+});
+
+test("no command follows the lab's shell in a block, because it would run outside that shell", () => {
+  const followed = codeBlocks.filter(({ text }) => /^npm run lab -- shell.*\n./m.test(text));
+  expect(followed).toEqual([]);
 });
 
 test("every npm script exists", () => {

@@ -40,7 +40,7 @@ test("decrypted values are kept from other users and from git", async () => {
 test("in a lab's shell, decrypted values are reused until they are edited", async () => {
   const { folder, read } = createLab();
   await read({ endpoint: encrypted, nodeTimeout: 5 });
-  // This script and variable make it look as if `npm run lab -- env` had run.
+  // This script and variable make it look like the lab's shell.
   writeScript(syncScriptOf(folder), []);
   vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", join(folder, "Pulumi.home.yaml"));
 
