@@ -1,5 +1,5 @@
-# Runs the acceptance test every night and before a release, on three QEMU machines with the
-# official Talos images.
+# Runs the acceptance test before a release, on three QEMU machines with the official Talos images.
+# It also runs every night if the repository variable NIGHTLY_ACCEPTANCE is true.
 # This workflow has not run on GitHub yet.
 name: Acceptance
 on:
@@ -26,12 +26,32 @@ defaults:
 
 jobs:
   qemu:
+    if: github.event_name != 'schedule' || vars.NIGHTLY_ACCEPTANCE == 'true'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     env:
       # Pulumi downloads the Talos plugin from GitHub's API, which limits anonymous requests.
       GITHUB_TOKEN: ${{ github.token }}
     steps:
+      # Three machines of 3 GiB, beside Pulumi. A private repository's runner has half of this.
+      - name: Check the runner's size
+        run: |
+          cores=$(nproc)
+          memory=$(awk '/^MemTotal/ { printf "%d", $2 / 1e6 }' /proc/meminfo)
+          kvm=$([ -c /dev/kvm ] && echo with || echo without)
+          if [ "$cores" -lt 4 ] || [ "$memory" -lt 15 ] || [ "$kvm" = without ]; then
+            echo "::error::This runner has $cores cores and $memory GB of memory, $kvm KVM. The" \
+              "test needs 4 cores, 16 GB and KVM. Make the repository public, or set runs-on in" \
+              "acceptance.yaml to a larger runner."
+            exit 1
+          fi
+      # An upgrade unpacks an installer beside etcd and the API server.
+      - name: Add swap
+        run: |
+          sudo fallocate --length 8GiB /mnt/acceptance-swap
+          sudo chmod 600 /mnt/acceptance-swap
+          sudo mkswap /mnt/acceptance-swap
+          sudo swapon /mnt/acceptance-swap
       - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
         with:
           ref: ${{ inputs.ref }}
@@ -55,7 +75,8 @@ jobs:
           # talosctl writes machine configs to this folder. They are not used.
           sudo --preserve-env=HOME "$(command -v talosctl)" cluster create qemu \
             --presets iso,maintenance --talos-version "${TALOS%.*}.0" \
-            --controlplanes 3 --workers 0 --memory-controlplanes 3.5GiB --disks virtio:12GiB \
+            --controlplanes 3 --workers 0 --memory-controlplanes 3GiB --disks virtio:12GiB \
+            --state "$RUNNER_TEMP/machines" \
             --talosconfig-destination "$RUNNER_TEMP/talosconfig"
       - name: Run the acceptance test
         run: |
@@ -64,8 +85,17 @@ jobs:
           minor=$(cut -d. -f2 <<< "$KUBERNETES")
           options+=(--set "kubernetesVersion=v1.$((minor - 1)).0" --to-kubernetes "$KUBERNETES")
           npm run acceptance -- 10.5.0.2 10.5.0.3 10.5.0.4 "${options[@]}"
-      - name: Show the logs
-        if: ${{ failure() }}
+      - name: Make the machines' console logs readable
+        if: ${{ !success() }}
         run: |
-          tail --lines 200 .acceptance/*/*.log
-          sudo --preserve-env=HOME bash -c 'tail --lines 100 ~/.talos/clusters/*/*.log'
+          mkdir -p .acceptance/consoles
+          sudo find "$RUNNER_TEMP/machines" -name '*.log' \
+            -exec install --mode 644 --target-directory .acceptance/consoles {} + || true
+      # The other files in .acceptance hold the cluster's keys.
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
+        if: ${{ !success() }}
+        with:
+          name: logs-acceptance-${{ github.run_attempt }}
+          path: .acceptance/*/*.log
+          include-hidden-files: true
+          retention-days: 14

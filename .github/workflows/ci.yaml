@@ -1,3 +1,4 @@
+# This workflow has not run on GitHub yet: see CONTRIBUTING.md#push-to-github.
 name: CI
 on:
   push:
@@ -12,66 +13,107 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  fast:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 30
     steps:
-      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+      - &checkout
+        uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
         with:
           persist-credentials: false
-      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+      - &node
+        uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with:
           node-version: 24
           cache: npm
-      - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
-        with:
-          go-version-file: lab/machines/go.mod
-          cache-dependency-path: lab/**/go.sum
-      # Pulumi, talosctl, etcd and Kubernetes, which are a gigabyte to download.
-      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
-        with:
-          path: ~/.cache/phoebe/tools
-          key: tools-${{ runner.arch }}-${{ hashFiles('lab/tools/**') }}
-      - run: npm ci
-      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
-      # `npm test` compares it with sdks/talos.schema.json.
-      - name: Get the official schema of the Talos package
-        env:
-          GITHUB_TOKEN: ${{ github.token }}
-        run: |
-          plugin() { node -p "require('./sdks/talos/package.json').pulumi.$1"; }
-          pulumi plugin install resource talos "$(plugin version)" --server "$(plugin server)"
-          pulumi package get-schema "talos@$(plugin version)" > "$RUNNER_TEMP/talos.json"
-          echo "TALOS_SCHEMA=$RUNNER_TEMP/talos.json" >> "$GITHUB_ENV"
       - run: npm test
       - run: npm run site
+
+  integration:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - *checkout
+      - *node
+      - &go
+        uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
+        with:
+          go-version-file: lab/machines/go.mod
+          cache: false
       - run: npm run test:integration
-      # The machines are simulated, and the Pulumi plugins are the official ones.
-      - run: npm run test:e2e
-        env:
-          GITHUB_TOKEN: ${{ github.token }}
-      - run: npm run test:extended
-        env:
-          GITHUB_TOKEN: ${{ github.token }}
-      # The other files of `npm run test:plugins` have already run with the official plugins.
-      - run: PATH="$PWD/.lab/commands:$PATH" npx --offline vitest run --project plugins acceptance
-        env:
-          GITHUB_TOKEN: ${{ github.token }}
 
   # The lab needs Linux, so this job runs no end-to-end tests.
   macos:
     runs-on: macos-15
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
-        with:
-          persist-credentials: false
-      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
-        with:
-          node-version: 24
-          cache: npm
+      - *checkout
+      - *node
+      - name: Add the loopback addresses that the tests use
+        run: for address in $(node tests/loopback.ts); do sudo ifconfig lo0 alias "$address"; done
       - run: npm test
-      - name: Add the loopback addresses that the integration tests use
-        run: |
-          for address in 127.77.0.{1..9} 127.201.0.1; do sudo ifconfig lo0 alias "$address"; done
       - run: npm run test:integration
+
+  # Compares sdks/talos.schema.json with the schema of the official Talos plugin.
+  official-schema:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - *checkout
+      - *node
+      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
+      - name: Get the official schema
+        env:
+          GITHUB_TOKEN: ${{ github.token }}
+        run: |
+          plugin() { node -p "require('./sdks/talos/package.json').pulumi.$1"; }
+          pulumi plugin install resource talos "$(plugin version)" --server "$(plugin server)"
+          pulumi package get-schema "talos@$(plugin version)" > "$RUNNER_TEMP/talos.json"
+      - run: TALOS_SCHEMA="$RUNNER_TEMP/talos.json" npm test -- schema
+
+  # Each suite runs twice. If only its official job fails, the cause is an official Pulumi plugin.
+  lab:
+    name: ${{ matrix.suite }} (${{ matrix.plugins }} plugins)
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [e2e, extended]
+        plugins: [stand-in, official]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    env:
+      SUITE: ${{ matrix.suite }}
+      # A lab that cannot download builds its tools, and uses the stand-ins.
+      LAB_PUBLISHERS: ${{ matrix.plugins == 'stand-in' && 'http://127.0.0.1:1' || '' }}
+    steps:
+      - *checkout
+      - *node
+      - *go
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: ~/.cache/phoebe/tools
+          key: tools-${{ matrix.plugins }}-${{ runner.arch }}-${{ hashFiles('lab/tools/**') }}
+      - run: npm run lab -- build --all
+        env:
+          GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
+      # The lab replaces a plugin that it cannot download by a short script.
+      - name: Check that the plugins are the official ones
+        if: matrix.plugins == 'official'
+        run: |
+          if find ~/.cache/phoebe/tools -type f -name 'pulumi-*' -size -2k | grep .; then
+            echo "::error::These plugins could not be downloaded. The previous step says why."
+            exit 1
+          fi
+      - run: npm run "test:$SUITE"
+      # The other files of `npm run test:plugins` run in the job e2e.
+      - name: Run the acceptance test in the lab
+        if: matrix.suite == 'extended' && matrix.plugins == 'official'
+        run: PATH="$PWD/.lab/commands:$PATH" npx --offline vitest run --project plugins acceptance
+      # A lab's other files hold its keys.
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
+        if: ${{ !success() }}
+        with:
+          name: logs-${{ matrix.suite }}-${{ matrix.plugins }}-${{ github.run_attempt }}
+          path: .lab/tests/**/*.log
+          include-hidden-files: true
+          retention-days: 14

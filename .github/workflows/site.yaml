@@ -1,5 +1,5 @@
 # Publishes the documentation on GitHub Pages. It is off until the repository variable PUBLISH_SITE
-# is true: see CONTRIBUTING.md#build-the-site. This workflow has not run on GitHub yet.
+# is true: see CONTRIBUTING.md#push-to-github. This workflow has not run on GitHub yet.
 name: Site
 on:
   push:

@@ -1,6 +1,6 @@
 /** Static checks of the GitHub Actions workflows, which cannot run locally. */
 
-import { readFileSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { starterApps } from "../../lib/setup/project.ts";
 import { jobs, steps, workflows } from "./github.fixtures.ts";
@@ -167,6 +167,30 @@ test("only a package that goes to the registry stops being private", () => {
   ]);
 });
 
+test("the tests that run on macOS use only the loopback addresses that its job adds", () => {
+  const exclude = ["tests/integration/lab"];
+  const namesOwnAddress = (file: string) =>
+    /\b127\.(?!0\.0\.1\b)\d+\./.test(readFileSync(file, "utf8"));
+  expect(globSync("tests/integration/**/*.ts", { exclude }).filter(namesOwnAddress)).toEqual([]);
+  const macos = jobs.find(({ name }) => name.endsWith("ci.yaml: macos"));
+  expect(JSON.stringify(macos?.steps)).toContain("node tests/loopback.ts");
+});
+
+test("a workflow that runs on a schedule is off until a repository variable is set", () => {
+  const scheduled = workflows.filter(({ on }) => Object.keys(on).includes("schedule"));
+  const conditions = scheduled.flatMap(({ jobs }) => Object.values(jobs).map((job) => job.if));
+  expect(conditions).toEqual([expect.stringMatching(/!= 'schedule' \|\| vars\.\w+ == 'true'/)]);
+});
+
+test("the test jobs upload only logs, because a lab's other files hold its keys", () => {
+  const paths = jobs
+    .filter(({ name }) => /(ci|acceptance)\.yaml/.test(name))
+    .flatMap(({ steps }) => steps.filter(({ uses }) => uses?.includes("upload-artifact")))
+    .flatMap((step) => String(step.with?.path).trim().split("\n"));
+  expect(paths).not.toEqual([]);
+  expect(paths.filter((path) => !path.endsWith("/*.log"))).toEqual([]);
+});
+
 test("a release needs the acceptance test to pass for the same commit", () => {
   const jobsOf = (name: string) => workflows.find(({ file }) => file.endsWith(name))?.jobs ?? {};
   const { acceptance, release } = jobsOf("release.yaml");
@@ -176,5 +200,6 @@ test("a release needs the acceptance test to pass for the same commit", () => {
     uses: "./.github/workflows/acceptance.yaml",
     with: { ref: release?.steps?.[0]?.with?.ref },
   });
-  expect(jobsOf("acceptance.yaml").qemu?.steps?.[0]?.with?.ref).toContain("inputs.ref");
+  const checkout = jobsOf("acceptance.yaml").qemu?.steps?.find(({ uses }) => uses);
+  expect(checkout?.with?.ref).toContain("inputs.ref");
 });

@@ -2,13 +2,14 @@
 
 import { execa } from "execa";
 import { expect, test } from "vitest";
+import { loopbackAddresses } from "../../loopback.ts";
 import { defaultSettings, stackFile } from "../../project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 // Loopback addresses and a short timeout, in case a refusal is missing.
 const nodes = defaultSettings.nodes.map((node, index) => ({
   ...node,
-  address: `127.0.0.${index + 2}`,
+  address: index === 0 ? "127.0.0.1" : loopbackAddresses.unused,
 }));
 const files = { "Pulumi.home.yaml": stackFile({ nodes, nodeTimeout: 5 }) };
 

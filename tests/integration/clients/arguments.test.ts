@@ -3,6 +3,7 @@ import { pullChart, renderChart } from "../../../lib/clients/helm/charts.ts";
 import { Helm } from "../../../lib/clients/helm/install.ts";
 import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
 import { Talos } from "../../../lib/clients/talos/client.ts";
+import { loopbackAddresses } from "../../loopback.ts";
 
 const option = "--post-renderer=sh";
 const refusal = `"${option}" cannot be passed to a program`;
@@ -11,7 +12,7 @@ describe("no option is passed in place of", () => {
   const credentials = { ca: "", crt: "", key: "" };
   const release = { namespace: "a", name: option, chart: "a.tgz", values: {} };
   const talos = new Talos(credentials);
-  const address = "127.77.0.9";
+  const address = loopbackAddresses.unused;
 
   test.each<[string, () => Promise<unknown>]>([
     [

@@ -8,6 +8,7 @@ import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { findTool } from "../../../lib/clients/tools.ts";
+import { loopbackAddresses } from "../../loopback.ts";
 import { project } from "../../project.ts";
 import { computer, load } from "../../unit/clients/macos.fixtures.ts";
 
@@ -50,7 +51,7 @@ async function startTalos(address: string, version: string) {
 describe("credentials", () => {
   // For Talos 1.12, every talosctl opens its talosconfig twice. talosctl 1.13 always does.
   test("reach a talosctl that opens them twice, and leave no file", async () => {
-    const address = "127.77.0.5";
+    const address = loopbackAddresses.olderTalos;
     const { methods, credentials } = await startTalos(address, "v1.12.6");
     // Like a file on macOS, a pipe is empty when it is opened again.
     const talosctl = [`cat <&3 | exec "${realTalosctl}" "$@" 3<&0 </dev/null`];

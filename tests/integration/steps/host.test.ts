@@ -7,6 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { currentProcess } from "../../../lib/clients/system.ts";
 import { connect } from "../../../lib/rollout/connect.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
+import { loopbackAddresses } from "../../loopback.ts";
 import { cluster, credentials } from "../../unit/steps/host.fixtures.ts";
 
 test("Kubernetes credentials are issued once, and only for a listening server", async () => {
@@ -16,11 +17,16 @@ test("Kubernetes credentials are issued once, and only for a listening server", 
     .mockRejectedValueOnce(new ClientError("unavailable", "not yet"))
     .mockResolvedValue(credentials);
   const request = () =>
-    expect(context.kubernetes("127.77.0.3").get("/")).rejects.toThrow(ClientError);
+    expect(context.kubernetes(loopbackAddresses.closingApiServer).get("/")).rejects.toThrow(
+      ClientError,
+    );
   await request();
   expect(issue).not.toHaveBeenCalled();
 
-  const server = createServer((socket) => socket.destroy()).listen(6443, "127.77.0.3");
+  const server = createServer((socket) => socket.destroy()).listen(
+    6443,
+    loopbackAddresses.closingApiServer,
+  );
   onTestFinished(() => void server.close());
   await once(server, "listening");
   for (let count = 0; count < 3; count++) await request();

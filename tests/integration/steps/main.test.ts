@@ -1,4 +1,5 @@
 /** Runs the steps' entry point as Pulumi's command plugin does. */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -17,6 +18,7 @@ import {
 import { initialProgress } from "../../../lib/rollout/progress/state.ts";
 import type { StepRequest } from "../../../lib/steps/protocol.ts";
 import { packageRoot, packageScript } from "../../../lib/util/paths.ts";
+import { loopbackAddresses } from "../../loopback.ts";
 import { project } from "../../project.ts";
 import { cluster as clusterSettings, credentials } from "../../unit/steps/host.fixtures.ts";
 
@@ -124,7 +126,7 @@ test("an app's step writes to the run's log without secrets, and exits on SIGINT
   const journal = createJournal(cwd, "home", { ...run, cluster: initialProgress("unchanged") });
   shareJournal(cwd, cluster, journal);
   const objects = [{ apiVersion: "v1", kind: "Namespace", metadata: { name: "from-the-vault" } }];
-  const kubeconfig = kubeconfigFor("home", "https://127.77.0.9:6443", credentials);
+  const kubeconfig = kubeconfigFor("home", `https://${loopbackAddresses.unused}:6443`, credentials);
 
   const task = { kind: "objects", objects } as const;
   const { child, finish } = start({ kind: "app", cluster, task, kubeconfig, secrets }, { cwd });

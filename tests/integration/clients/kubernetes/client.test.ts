@@ -5,15 +5,20 @@ import { expect, onTestFinished, test } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { ClusterClock } from "../../../../lib/clients/kubernetes/cluster-clock.ts";
 import { createServerCertificate } from "../../../certificates.ts";
+import { loopbackAddresses } from "../../../loopback.ts";
 
 test("a request to an API server that never answers times out", async () => {
-  const server = createServer(() => {}).listen(6443, "127.77.0.1");
+  const server = createServer(() => {}).listen(6443, loopbackAddresses.silentApiServer);
   onTestFinished(() => void server.close());
   await once(server, "listening");
   expect((server.address() as AddressInfo).port).toBe(6443);
-  const kubernetes = new Kubernetes("127.77.0.1", { ca: "", crt: "", key: "" });
+  const kubernetes = new Kubernetes(loopbackAddresses.silentApiServer, {
+    ca: "",
+    crt: "",
+    key: "",
+  });
   await expect(kubernetes.get("/readyz", 300)).rejects.toThrow(
-    "https://127.77.0.1:6443: timed out",
+    `https://${loopbackAddresses.silentApiServer}:6443: timed out`,
   );
 });
 
@@ -47,7 +52,7 @@ test("only the API server's own answer sets the cluster's clock, and not a proxi
   const clock = new ClusterClock({ now: () => 0 });
   const proxied = "/api/v1/namespaces/apps/pods/web/proxy/readyz";
   const kubernetes = await serve(
-    "127.77.0.14",
+    loopbackAddresses.proxyingApiServer,
     { "/readyz": [500, ""], [proxied]: [200, "ok"] },
     clock,
   );
@@ -59,7 +64,7 @@ test("only the API server's own answer sets the cluster's clock, and not a proxi
 
 test("an answer has no line breaks, unless it is read verbatim", async () => {
   const object = { message: "a\nb" };
-  const kubernetes = await serve("127.77.0.4", {
+  const kubernetes = await serve(loopbackAddresses.multilineApiServer, {
     "/object": [200, JSON.stringify(object)],
     "/text": [200, "a\nb"],
     "/denied": [403, JSON.stringify(object)],
@@ -72,7 +77,7 @@ test("an answer has no line breaks, unless it is read verbatim", async () => {
 });
 
 test("an error quotes the API server, and only a 404 means that an object is absent", async () => {
-  const kubernetes = await serve("127.77.0.2", {
+  const kubernetes = await serve(loopbackAddresses.failingApiServer, {
     "/api/v1/nodes": [
       403,
       JSON.stringify({ kind: "Status", message: 'nodes is forbidden: User "x" cannot list it' }),

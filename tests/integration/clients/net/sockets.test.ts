@@ -10,6 +10,7 @@ import { canConnect } from "../../../../lib/clients/net/sockets.ts";
 import { Talos } from "../../../../lib/clients/talos/client.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { createCa, createServerCertificate, type Identity, pemOf } from "../../../certificates.ts";
+import { loopbackAddresses } from "../../../loopback.ts";
 import { project } from "../../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
 import {
@@ -21,7 +22,7 @@ import {
   useProxy,
 } from "../../../unit/clients/net/sockets.fixtures.ts";
 
-const loopback = "127.201.0.1";
+const loopback = loopbackAddresses.behindProxy;
 const route = (host: string) => (host === absent ? undefined : loopback);
 
 afterEach(() => void vi.unstubAllEnvs());
