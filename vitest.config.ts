@@ -1,13 +1,12 @@
-import { globSync, readFileSync, realpathSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { globSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { goRuntimeSettings } from "./lib/clients/process.ts";
+import { useTestEnvironment } from "./tests/environment.ts";
 import { durationReporter, ProgressReporter } from "./tests/reporters.ts";
 
-// On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
-process.env.TMPDIR = realpathSync(tmpdir());
+useTestEnvironment();
 
 /** The lab needs Linux, and so do the tests that run its parts. */
 const unsupportedTests = process.platform === "linux" ? [] : ["tests/integration/lab/**"];

@@ -16,6 +16,7 @@ import {
   toolCache,
 } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
+import { useTestEnvironment } from "./environment.ts";
 import { isFullRun } from "./simulation/support/sample.ts";
 
 interface Stage {
@@ -158,7 +159,9 @@ const names = requested.length > 0 ? requested : Object.keys(suite);
 if (suiteName === "plugins") process.env.LAB_KUBERNETES_PLUGIN = "official";
 const stages = names.map((name) => lookUp(suite, name));
 const startedAt = Date.now();
+// Downloads and builds still get the user's variables, such as a token for GitHub's API.
 await prepareTools(stages);
+useTestEnvironment();
 const setup = stages.some(({ tools }) => tools) ? [summaryLine("tools", "ready", startedAt)] : [];
 
 const summary = new Map<string, string>();

@@ -6,6 +6,7 @@ import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { execa } from "execa";
 import { projectRoot as root } from "../../lib/util/paths.ts";
+import { useTestEnvironment } from "../environment.ts";
 
 const usage = "Usage: npm run test:mutation -- <source file>[:<line>-<line>]... [test file...]";
 
@@ -44,6 +45,7 @@ if (!existsSync(stryker)) {
 }
 
 console.error(`Running ${tests.join(", ")} against each mistake`);
+useTestEnvironment();
 const config = "tests/mutation/stryker.config.json";
 const { exitCode = 1 } = await execa(
   stryker,
