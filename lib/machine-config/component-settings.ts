@@ -3,6 +3,9 @@
  * reject what the edit removes, and the old version what it adds. phoebe cannot know all such
  * settings, so in between, a component gets only what both configs have. Settings that only work
  * together are the exception, and are never split.
+ *
+ * For example, an edit raises the version and changes `feature-gates` from `A=true,B=true` to
+ * `B=true,C=true`. The API server first gets `B=true`, then its new version, and then `C=true`.
  */
 
 import { type Document, isMap, parseDocument, stringify } from "yaml";

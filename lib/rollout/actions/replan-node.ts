@@ -16,7 +16,8 @@ import { waitFor } from "../model/wait.ts";
 import { nodeObjectOf, type Observed, type ObservedNode, observe } from "../observe/observe.ts";
 import { findOutdatedKubernetes } from "../observe/running.ts";
 import { seemsBlocked } from "../plan/blocked-port.ts";
-import { type NodePlan, planNode, type Task } from "../plan/node.ts";
+import { type NodePlan, planNode } from "../plan/node.ts";
+import type { Task } from "../plan/task.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
 import type { OtherRepairs } from "./change-target.ts";
 

@@ -13,6 +13,7 @@ import {
   sortVersions,
 } from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
+import { parseImageId } from "../model/node-state.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { cutOffOf } from "./between-nodes.ts";
@@ -90,8 +91,9 @@ function listUpgrades(changes: readonly RecordedChange[], systems: RunningSystem
       // Use the node's first change: a later one may have replaced a version that was already broken.
       const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
       const running = kind === "upgrade" ? [talosVersion] : controlPlaneVersionsIn([active]);
-      // A replaced image is `<schematic>:<version>`.
-      const replaced = change?.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1)) ?? [];
+      const replaced = (change?.replaced ?? []).map((value) =>
+        kind === "upgrade" ? parseImageId(value).talosVersion : value,
+      );
       return running.flatMap((to) =>
         replaced
           .filter((from) => isOlder(from, to))
@@ -160,7 +162,7 @@ export function goBackRemediesOf(
   };
   if (!goBack.isPartial) return [goBack];
 
-  const schematicOf = ([id = ""]: readonly string[]) => id.slice(0, id.lastIndexOf(":"));
+  const schematicOf = ([id = ""]: readonly string[]) => parseImageId(id).schematicId;
   const hasOtherEdit =
     revertible.length > 0 ||
     changes.some(

@@ -1,4 +1,15 @@
-/** Reads facts from Pod objects. */
+/**
+ * Reads facts from Pod objects.
+ *
+ * A crash counts for ten minutes (`hasCrashedRecently`). Three tests then apply to a container that
+ * has not yet run clearly longer than before its crash:
+ *
+ * | Test                | Runs in a row | Length of the run that crashed |
+ * |---------------------|---------------|--------------------------------|
+ * | `mayBeCrashLooping` | any           | under a minute                 |
+ * | `keepsCrashing`     | three or more | under ten minutes              |
+ * | `isCrashLooping`    | three or more | under a minute                 |
+ */
 
 import type { ContainerStatus, Pod } from "../../clients/kubernetes/types.ts";
 import {

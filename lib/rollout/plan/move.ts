@@ -5,18 +5,21 @@
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { isLinkChange, needsTry } from "../../machine-config/impact.ts";
+import { effectiveChanges, isLinkChange, needsTry } from "../../machine-config/impact.ts";
 import { takesAddressAway } from "../../machine-config/node-address.ts";
-import type { SettingChange } from "../../machine-config/parse.ts";
+import { changesBetween, type SettingChange } from "../../machine-config/parse.ts";
 import { commandLine } from "../../util/command-line.ts";
 import { isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import { type Finding, warning } from "../model/finding.ts";
 import { startAddressOf } from "../model/node-state.ts";
+import { reboots } from "../model/plan.ts";
 import { hasLostStartAddress, internalAddressesOf } from "../observe/kubernetes.ts";
+import type { ConfiguredNode } from "../observe/observe.ts";
 import { command } from "../stop/remedy.ts";
+import { inApplyPhase, repairTask, type Task } from "./task.ts";
 
 /** Whether an edit takes away a node's InternalIP, or the one with which the node has started. */
-export const movesNodeIp = (
+const movesNodeIp = (
   node: NodeRef,
   kubeNode: KubernetesNode | undefined,
   { active, config }: { readonly active: string; readonly config: string },
@@ -36,10 +39,34 @@ export const movesNodeIp = (
  *
  * @see `Director` in Talos's internal/app/apid/pkg/director/director.go
  */
-export function planMove(node: NodeRef, changes: readonly SettingChange[], talosVersion: string) {
+function planMove(node: NodeRef, changes: readonly SettingChange[], talosVersion: string) {
   if (!isControlPlane(node)) return { mode: "reboot" } as const;
   const others = changes.filter((change) => !isLinkChange(change));
   return { mode: "reboot", tryFirst: needsTry(others, talosVersion), stagesLinks: true } as const;
+}
+
+/** Lets a node reboot once its address has changed, if possible as a part of its edit. */
+export function rebootingIfMoved(
+  tasks: Task[],
+  node: NodeSpec,
+  { active, talosVersion }: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+): Task[] {
+  const edits = tasks.filter(
+    ({ action, config }) => action.type === "config" && effectiveChanges(active, config).length > 0,
+  );
+  const hasMoved =
+    hasLostStartAddress(node, kubeNode, active) && !tasks.some(({ action }) => reboots(action));
+  const move = edits.find(
+    ({ config }) => hasMoved || movesNodeIp(node, kubeNode, { active, config }),
+  );
+  if (move?.action.type === "config") {
+    const how = planMove(node, changesBetween(active, move.config), talosVersion);
+    return tasks.with(tasks.indexOf(move), { ...move, action: { ...move.action, ...how } });
+  }
+  if (!hasMoved) return tasks;
+  const reboot = repairTask({ ...inApplyPhase(node), type: "reboot", hasMoved }, active);
+  return [reboot, ...tasks.filter(({ action }) => action.type !== "verify")];
 }
 
 /** Says why a node that moves has to reboot. */
