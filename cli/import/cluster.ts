@@ -33,7 +33,7 @@ export interface ReportedNode extends FoundConfig {
 }
 
 /** A node as Kubernetes, etcd or cluster discovery lists it. */
-export interface ListedNode {
+interface ListedNode {
   readonly hostname: string;
   readonly addresses: readonly string[];
 }

@@ -10,6 +10,7 @@ import { parse, stringify } from "yaml";
 import { inspectMachine } from "../../cli/init/inspect.ts";
 import { Talos } from "../../lib/clients/talos/client.ts";
 import { Channel, StatusError } from "../../lib/clients/talos/grpc.ts";
+import { type ResourceType, resourceTypes } from "../../lib/clients/talos/resources.ts";
 import { type Data, DataSchema } from "../../sdks/talos-api/common/common_pb.js";
 
 const [selection = "", address = "", talosconfig] = process.argv.slice(2);
@@ -34,6 +35,7 @@ const selections: Record<string, () => Promise<unknown>[]> = {
   ],
   everything: () => [
     ...health(),
+    ...Object.keys(resourceTypes).map((type) => talos.api.get(address, type as ResourceType)),
     talos.architecture(address, "configured"),
     talos.runningSchematic(address),
     talos.hostname(address),

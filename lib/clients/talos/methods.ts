@@ -19,7 +19,14 @@ import type { EtcdMember, EtcdStatus, FileEntry, Service } from "./api.ts";
 import { maxAnswerBytes } from "./connection.ts";
 import { required } from "./errors.ts";
 import { type CallOptions, Channel } from "./grpc.ts";
-import { parseSpec, type Resource, type ResourceType, resourceTypes } from "./resources.ts";
+import {
+  parseSpec,
+  type Resource,
+  type ResourceType,
+  resourceTypes,
+  type Spec,
+  specSchemas,
+} from "./resources.ts";
 
 const machine = MachineService.method;
 const inKubernetes = { namespace: "k8s.io", driver: ContainerDriver.CRI };
@@ -41,7 +48,11 @@ export class TalosMethods {
    *
    * @throws {ClientError} Of the kind `unsupported` if the machine's Talos lacks the type.
    */
-  async get<T>(address: string, name: ResourceType, options?: CallOptions): Promise<Resource<T>[]> {
+  async get<Type extends ResourceType>(
+    address: string,
+    name: Type,
+    options?: CallOptions,
+  ): Promise<Resource<Type>[]> {
     const [namespace, type] = resourceTypes[name];
     const request = { namespace, type };
     const answers = await this.#channel.call(address, State.method.list, request, options);
@@ -49,7 +60,7 @@ export class TalosMethods {
       const { id, created } = required(resource?.metadata, name);
       // Stored records have these times in whole seconds.
       const time = created && timestampDate(created).toJSON()?.replace(/\.\d+/, "");
-      const spec = decode(address, name, () => parseSpec(resource?.spec?.yamlSpec ?? "") as T);
+      const spec = decodeSpec(address, name, resource?.spec?.yamlSpec ?? "");
       const documentField = name === "extensions" ? "extraInfo" : undefined;
       return removeLineBreaks({ metadata: { id, created: time }, spec }, documentField);
     });
@@ -187,6 +198,14 @@ function filesIn<T extends { name: string; error: string }>(answers: T[]): T[] {
   const { name, error } = files.find((file) => file.error) ?? required(files[0], "files");
   if (error) throw new ClientError("unavailable", `error reading file ${name}: ${error}`);
   return files;
+}
+
+/** Parses and validates a resource's spec. An error has the field's path, but never its value. */
+function decodeSpec<Type extends ResourceType>(address: string, name: Type, yaml: string) {
+  const { data, error } = specSchemas[name].safeParse(decode(address, name, () => parseSpec(yaml)));
+  if (!error) return data as Spec<Type>;
+  const field = error.issues[0]?.path.join(".");
+  throw new ClientError("unavailable", `${address}: its ${name} resource has no valid ${field}`);
 }
 
 /** Runs a parser, and replaces its error, which may quote a secret. */

@@ -7,7 +7,7 @@ import { minorOf } from "../../util/versions.ts";
 import type { Credentials } from "../credentials.ts";
 import { describeProxy, proxyFor } from "../net/proxy.ts";
 import { inspectTls, isTlsError, tlsOptionsOf } from "../net/sockets.ts";
-import type { DhcpServer, Disk, MachineFacts, MachineStatus, NetworkLink, Probe } from "./api.ts";
+import type { DhcpServer, MachineFacts, Probe } from "./api.ts";
 import {
   type OsSettingKind,
   readApiServerState,
@@ -23,15 +23,11 @@ import { Code, StatusError, talosApiUrl } from "./grpc.ts";
 import { TalosMethods } from "./methods.ts";
 import type { ResourceType } from "./resources.ts";
 import {
-  type DiscoveredVolume,
   describePhysicalDisks,
-  type ExtensionSpec,
-  type Link,
   readDiskContents,
   readHardwareIds,
   readInstallation,
   readPartitions,
-  type SystemInformation,
   schematicIn,
   schematicTextIn,
 } from "./specs.ts";
@@ -59,8 +55,8 @@ export class TalosReader {
    * Lists the resources of a type that came with a version of Talos. An older Talos has none. If a
    * newer Talos lacks the type, this rejects, because the answer is then unknown.
    */
-  async #getSince<T>(version: string, address: string, type: ResourceType) {
-    return this.api.get<T>(address, type).catch(async (error) => {
+  async #getSince<Type extends ResourceType>(version: string, address: string, type: Type) {
+    return this.api.get(address, type).catch(async (error) => {
       if (!failedAs(error, "unsupported")) throw error;
       const { tag } = await this.api.version(address);
       if (minorOf(tag) < minorOf(version)) return [];
@@ -91,7 +87,7 @@ export class TalosReader {
   async systemState(address: string) {
     const [configs, extensions, version] = await Promise.all([
       this.configs(address),
-      this.api.get<ExtensionSpec>(address, "extensions"),
+      this.api.get(address, "extensions"),
       this.api.version(address),
     ]);
     return {
@@ -109,7 +105,7 @@ export class TalosReader {
   }
 
   async hostname(address: string, through?: string) {
-    const [status] = await this.api.get<{ hostname?: string }>(address, "hostname", {
+    const [status] = await this.api.get(address, "hostname", {
       through,
       timeoutSeconds: 10,
     });
@@ -122,10 +118,9 @@ export class TalosReader {
   }
 
   async machineStatus(address: string, through?: string) {
-    type Spec = { stage: string; status?: Partial<MachineStatus> };
-    const [machine] = await this.api.get<Spec>(address, "machinestatus", { through });
+    const [machine] = await this.api.get(address, "machinestatus", { through });
     const { stage, status } = required(machine, "machine status").spec;
-    return { stage, unmetConditions: status?.unmetConditions ?? [] };
+    return { stage, unmetConditions: status.unmetConditions };
   }
 
   async services(address: string) {
@@ -153,7 +148,7 @@ export class TalosReader {
         },
       );
     // Left to itself, Talos asks the config's first server or its default, and none from DHCP.
-    const [status] = await this.api.get<{ timeServers?: string[] }>(address, "timeservers");
+    const [status] = await this.api.get(address, "timeservers");
     const servers = status?.spec.timeServers ?? [];
     required(servers.length > 0, "time server");
     const errors = await Promise.all(servers.map(query));
@@ -161,13 +156,10 @@ export class TalosReader {
   }
 
   async dhcpServers(address: string) {
-    // Talos 1.14 has deprecated `dnsServers` in favor of `nameServers`.
-    type Spec = { nameServers?: { addr: string }[]; dnsServers?: string[]; timeServers?: string[] };
-    const read = async (kind: DhcpServer["kind"], type: ResourceType) =>
-      (await this.api.get<Spec>(address, type)).flatMap(({ metadata, spec }) => {
+    const read = async (kind: DhcpServer["kind"], type: "resolverspecs" | "timeserverspecs") =>
+      (await this.api.get(address, type)).flatMap(({ metadata, spec }) => {
         const [, link] = /^dhcp[46]\/(.+)\//.exec(metadata.id) ?? [];
-        const servers =
-          spec.nameServers?.map(({ addr }) => addr) ?? spec.dnsServers ?? spec.timeServers ?? [];
+        const servers = "servers" in spec ? spec.servers : spec.timeServers;
         return link ? servers.map((server) => ({ kind, address: server, link })) : [];
       });
     const lists = [read("name server", "resolverspecs"), read("time server", "timeserverspecs")];
@@ -175,7 +167,7 @@ export class TalosReader {
   }
 
   async platform(address: string) {
-    const [metadata] = await this.api.get<{ platform?: string }>(address, "platformmetadata");
+    const [metadata] = await this.api.get(address, "platformmetadata");
     if (metadata?.spec.platform) return metadata.spec.platform;
     // The resource is missing until the platform's metadata service has answered.
     const commandLine = await this.api.readFile(address, "/proc/cmdline");
@@ -183,8 +175,7 @@ export class TalosReader {
   }
 
   async usesSecureBoot(address: string) {
-    type Spec = { secureBoot?: boolean; pcrSigningKeyFingerprint?: string };
-    const [state] = await this.api.get<Spec>(address, "securitystate");
+    const [state] = await this.api.get(address, "securitystate");
     return Boolean(state?.spec.secureBoot || state?.spec.pcrSigningKeyFingerprint);
   }
 
@@ -195,8 +186,8 @@ export class TalosReader {
 
   async kernelBoot(address: string) {
     const [[kernel], [security]] = await Promise.all([
-      this.#getSince<{ cmdline?: string }>("v1.11", address, "cmdline"),
-      this.api.get<{ bootedWithUKI?: boolean }>(address, "securitystate"),
+      this.#getSince("v1.11", address, "cmdline"),
+      this.api.get(address, "securitystate"),
     ]);
     const commandLine = kernel?.spec.cmdline ?? (await this.api.readFile(address, "/proc/cmdline"));
     return {
@@ -206,12 +197,11 @@ export class TalosReader {
   }
 
   async runningSchematic(address: string) {
-    return schematicTextIn(await this.api.get<ExtensionSpec>(address, "extensions")) ?? "";
+    return schematicTextIn(await this.api.get(address, "extensions")) ?? "";
   }
 
   async pendingInstallation(address: string) {
-    type Spec = { phase?: string; error?: string };
-    const [status] = await this.#getSince<Spec>("v1.14", address, "unattendedinstallstatuses");
+    const [status] = await this.#getSince("v1.14", address, "unattendedinstallstatuses");
     return status && status.spec.phase !== "installed"
       ? { error: status.spec.error || undefined }
       : undefined;
@@ -219,8 +209,8 @@ export class TalosReader {
 
   async hardwareIds(address: string, state: "configured" | "maintenance") {
     const [links, [system]] = await Promise.all([
-      this.#apiFor(state).get<Link>(address, "links"),
-      this.#apiFor(state).get<SystemInformation>(address, "systeminformation"),
+      this.#apiFor(state).get(address, "links"),
+      this.#apiFor(state).get(address, "systeminformation"),
     ]);
     required(links[0], "network links");
     return readHardwareIds(
@@ -230,14 +220,14 @@ export class TalosReader {
   }
 
   async disks(address: string) {
-    const disks = (await this.api.get<Disk>(address, "disks")).map(({ spec }) => spec);
+    const disks = (await this.api.get(address, "disks")).map(({ spec }) => spec);
     return describePhysicalDisks(disks);
   }
 
   async systemDisk(address: string) {
     const [[system], disks] = await Promise.all([
-      this.api.get<{ diskID?: string }>(address, "systemdisk"),
-      this.api.get<Disk>(address, "disks"),
+      this.api.get(address, "systemdisk"),
+      this.api.get(address, "disks"),
     ]);
     return disks.find(({ metadata }) => metadata.id === system?.spec.diskID)?.spec;
   }
@@ -268,15 +258,12 @@ export class TalosReader {
   }
 
   async staticPods(address: string) {
-    type Spec = {
-      metadata: { name: string; namespace?: string; annotations?: Record<string, string> };
-    };
-    return (await this.api.get<Spec>(address, "staticpods")).map(({ spec }) => {
-      const { name, namespace = "default", annotations = {} } = spec.metadata;
-      const versions = Object.entries(annotations).filter(([key]) =>
-        /^talos\.dev\/.*-version$/.test(key),
-      );
-      return { namespace, name, versions: Object.fromEntries(versions) };
+    return (await this.api.get(address, "staticpods")).map(({ spec }) => {
+      const { name, namespace, annotations } = spec.metadata;
+      const versions = Object.entries(annotations ?? {})
+        .filter(([key]) => /^talos\.dev\/.*-version$/.test(key))
+        .map(([key, value]) => [key, String(value)] as const);
+      return { namespace: namespace ?? "default", name, versions: Object.fromEntries(versions) };
     });
   }
 
@@ -291,10 +278,9 @@ export class TalosReader {
   }
 
   async discoveredControlPlane(address: string) {
-    type Spec = { hostname?: string; machineType?: string; addresses?: string[] };
-    return (await this.api.get<Spec>(address, "members"))
+    return (await this.api.get(address, "members"))
       .filter(({ spec }) => spec.machineType === "controlplane")
-      .map(({ spec }) => ({ hostname: spec.hostname ?? "", addresses: spec.addresses ?? [] }));
+      .map(({ spec }) => ({ hostname: spec.hostname, addresses: spec.addresses }));
   }
 
   async hasEtcdData(address: string) {
@@ -349,24 +335,24 @@ export class TalosReader {
       );
     };
     const [[status]] = await Promise.all([
-      this.maintenanceApi.get<{ stage?: string }>(address, "machinestatus"),
+      this.maintenanceApi.get(address, "machinestatus"),
       this.maintenanceApi.version(address).catch(refuseOldTalos),
     ]);
     return required(status?.spec.stage, "machine status");
   }
 
   async machineFacts(address: string): Promise<MachineFacts> {
-    const specs = async <T>(type: ResourceType) =>
-      (await this.maintenanceApi.get<T>(address, type)).map(({ spec }) => spec);
+    const specs = async <Type extends ResourceType>(type: Type) =>
+      (await this.maintenanceApi.get(address, type)).map(({ spec }) => spec);
     const [links, addresses, [security], [metadata], extensions, memory, [version]] =
       await Promise.all([
         this.links(address, "maintenance"),
         this.addresses(address, "maintenance"),
-        specs<{ secureBoot?: boolean }>("securitystate"),
-        specs<{ platform?: string }>("platformmetadata"),
-        this.maintenanceApi.get<ExtensionSpec>(address, "extensions"),
-        specs<{ sizeMiB?: number }>("memorymodules"),
-        specs<{ version?: string }>("version"),
+        specs("securitystate"),
+        specs("platformmetadata"),
+        this.maintenanceApi.get(address, "extensions"),
+        specs("memorymodules"),
+        specs("version"),
       ]);
     return {
       links,
@@ -380,21 +366,18 @@ export class TalosReader {
   }
 
   async links(address: string, state: "configured" | "maintenance") {
-    const links = await this.#apiFor(state).get<Omit<NetworkLink, "id">>(address, "links");
+    const links = await this.#apiFor(state).get(address, "links");
     required(links[0], "network links");
     return links.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }));
   }
 
   async addresses(address: string, state: "configured" | "maintenance") {
-    const all = await this.#apiFor(state).get<{ address: string; scope?: string }>(
-      address,
-      "addresses",
-    );
+    const all = await this.#apiFor(state).get(address, "addresses");
     return all.filter(({ spec }) => spec.scope === "global").map(({ spec }) => spec.address);
   }
 
   async blockDevices(address: string, state: "configured" | "maintenance") {
-    return (await this.#apiFor(state).get<Disk>(address, "disks")).map(({ spec }) => spec);
+    return (await this.#apiFor(state).get(address, "disks")).map(({ spec }) => spec);
   }
 
   async diskContents(address: string, state: "configured" | "maintenance") {
@@ -402,14 +385,13 @@ export class TalosReader {
   }
 
   async existingInstallation(address: string) {
-    type Status = { phase?: string; parentLocation?: string };
-    const statuses = await this.maintenanceApi.get<Status>(address, "volumestatus");
+    const statuses = await this.maintenanceApi.get(address, "volumestatus");
     const meta = statuses.find(({ metadata }) => metadata.id === "META");
     if (meta?.spec.phase === "missing") return undefined;
     required(meta?.spec.phase === "ready", "META partition");
 
-    const volumes = await this.maintenanceApi.get<DiscoveredVolume>(address, "discoveredvolumes");
-    const [version] = await this.maintenanceApi.get<{ version?: string }>(address, "version");
+    const volumes = await this.maintenanceApi.get(address, "discoveredvolumes");
+    const [version] = await this.maintenanceApi.get(address, "version");
     const found = readInstallation(volumes, required(version?.spec.version, "Talos version"));
     // Other disks may have partitions with the same labels.
     return { ...found, disk: meta?.spec.parentLocation?.replace("/dev/", "") ?? found.disk };

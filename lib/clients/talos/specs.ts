@@ -10,25 +10,10 @@ import {
   plainSchematic,
 } from "./api.ts";
 import { required } from "./errors.ts";
-import type { Resource } from "./resources.ts";
-
-/** The spec of an installed system extension, from `talosctl get extensions`. */
-export interface ExtensionSpec {
-  readonly metadata: {
-    readonly name: string;
-    readonly version: string;
-    readonly extraInfo?: string;
-  };
-}
-
-interface VolumeStatus {
-  phase?: string;
-  location?: string;
-  mountSpec?: { targetPath?: string; parentId?: string };
-}
+import type { Resource, Spec } from "./resources.ts";
 
 /** Lists the volumes that have a block device. */
-export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Partition[] {
+export function readPartitions(volumes: readonly Resource<"volumestatus">[]): Partition[] {
   const mountSpecs = new Map(volumes.map(({ metadata, spec }) => [metadata.id, spec.mountSpec]));
   // A path is relative to the parent volume. Its ID is a name such as EPHEMERAL, or its own path.
   const mountPathOf = (id: string): string | undefined => {
@@ -43,7 +28,7 @@ export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Part
 }
 
 /** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */
-export function schematicIn(extensions: readonly Resource<ExtensionSpec>[]): string {
+export function schematicIn(extensions: readonly Resource<"extensions">[]): string {
   // Sidero Labs' own installer image names no schematic, and is equivalent to the empty one.
   if (extensions.length === 0) return plainSchematic;
   return (
@@ -69,20 +54,10 @@ export function describePhysicalDisks(disks: readonly Disk[]): Record<string, st
   );
 }
 
-/** A disk or partition, from `talosctl get discoveredvolumes`. `name` is the filesystem's type. */
-export interface DiscoveredVolume {
-  partitionLabel?: string;
-  partition_label?: string;
-  name?: string;
-  parent?: string;
-  label?: string;
-  uuid?: string;
-  partition_uuid?: string;
-  size?: number;
-}
-
 /** Describes what Talos has found on each disk and partition. */
-export const readDiskContents = (volumes: readonly Resource<DiscoveredVolume>[]): DiskContent[] =>
+export const readDiskContents = (
+  volumes: readonly Resource<"discoveredvolumes">[],
+): DiskContent[] =>
   volumes.map(({ metadata, spec }) => ({
     device: `/dev/${metadata.id}`,
     parent: spec.parent && `/dev/${spec.parent}`,
@@ -94,13 +69,11 @@ export const readDiskContents = (volumes: readonly Resource<DiscoveredVolume>[])
 
 /** Describes the Talos installation on a machine's disk, based on its partition labels. */
 export function readInstallation(
-  volumes: readonly Resource<DiscoveredVolume>[],
+  volumes: readonly Resource<"discoveredvolumes">[],
   talosVersion: string,
 ): ExistingInstallation {
   const labelled = (...labels: string[]) =>
-    volumes.filter(({ spec }) =>
-      labels.includes(spec.partitionLabel ?? spec.partition_label ?? ""),
-    );
+    volumes.filter(({ spec }) => labels.includes(spec.partition_label ?? ""));
   return {
     talosVersion,
     disk: required(labelled("META", "BOOT", "EFI")[0]?.spec.parent, "system disk"),
@@ -110,30 +83,16 @@ export function readInstallation(
 }
 
 /** Returns the schematic's YAML, which Image Factory stores in a virtual extension. */
-export const schematicTextIn = (extensions: readonly Resource<ExtensionSpec>[]) =>
+export const schematicTextIn = (extensions: readonly Resource<"extensions">[]) =>
   extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.extraInfo;
-
-/** The spec of a `LinkStatus`. `kind` is empty for a physical interface. */
-export interface Link {
-  readonly type: string;
-  readonly kind: string;
-  readonly hardwareAddr: string;
-  readonly permanentAddr?: string;
-}
-
-/** The spec of `SystemInformation`, which Talos reads from SMBIOS. */
-export interface SystemInformation {
-  readonly serialnumber?: string;
-  readonly uuid?: string;
-}
 
 /**
  * Extracts a machine's identifiers. It prefers permanent MAC addresses, because a bond or a config
  * replaces the current ones.
  */
 export function readHardwareIds(
-  links: readonly Link[],
-  system: SystemInformation | undefined,
+  links: readonly Spec<"links">[],
+  system: Spec<"systeminformation"> | undefined,
 ): HardwareIds {
   const macs = links
     .filter(({ type }) => type === "ether")

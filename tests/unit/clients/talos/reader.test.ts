@@ -102,7 +102,8 @@ describe("what a version of Talos lacks", () => {
   test.each([Code.Unimplemented, Code.PermissionDenied] as const)(
     "is unsupported in maintenance mode, where Talos 1.12 answers %s for its version",
     async (code) => {
-      serve({ code }, resources("machinestatus", { machine: { stage: "maintenance" } }));
+      const machine = { stage: "maintenance", status: { ready: true, unmetConditions: [] } };
+      serve({ code }, resources("machinestatus", { machine }));
       await expect(talos.maintenanceStage(c1)).rejects.toMatchObject({ kind: "unsupported" });
     },
   );
@@ -246,13 +247,14 @@ describe("a kubeconfig", () => {
 
 describe("disks", () => {
   test("network volumes and optical drives are not among a node's disks", async () => {
+    const disk = { dev_path: "/dev/a", size: 1, pretty_size: "1 B", readonly: false, cdrom: false };
     serve(
       nothing,
       resources("disks", {
-        sda: { wwid: "a" },
-        sdb: { serial: "b", bus_path: "/platform/host2/session1" },
-        sr0: { serial: "c", cdrom: true },
-        loop0: {},
+        sda: { ...disk, wwid: "a" },
+        sdb: { ...disk, serial: "b", bus_path: "/platform/host2/session1" },
+        sr0: { ...disk, serial: "c", cdrom: true },
+        loop0: disk,
       }),
     );
     expect(Object.keys(await talos.disks(c1))).toEqual(["a"]);
@@ -277,8 +279,8 @@ describe("disks", () => {
       resources("volumestatus", { META: { phase: "ready" } }),
       resources("version", { version: { version: "v1.13.3" } }),
       resources("discoveredvolumes", {
-        sda1: { partition_label: "EFI", parent: "sda", name },
-        sda4: { partitionLabel: "EPHEMERAL" },
+        sda1: { type: "partition", size: 1, partition_label: "EFI", parent: "sda", name },
+        sda4: { type: "partition", size: 1, partition_label: "EPHEMERAL", name: "xfs" },
       }),
     );
     expect(await talos.existingInstallation(c1)).toEqual({
@@ -294,7 +296,7 @@ test("the kernel's command line comes from its resource, or else from its file",
   serve(
     nothing,
     resources("cmdline", { cmdline: { cmdline: "quiet" } }),
-    resources("securitystate", { securitystate: { bootedWithUKI: true } }),
+    resources("securitystate", { securitystate: { secureBoot: false, bootedWithUKI: true } }),
   );
   expect(await talos.kernelBoot(c1)).toEqual({ commandLine: "quiet", bootedWithUki: true });
   serve(nothing, file("/proc/cmdline", "pti=on\n"));
@@ -314,6 +316,7 @@ describe("a machine's identifiers", () => {
     kind,
     hardwareAddr,
     permanentAddr,
+    linkState: true,
   });
   const [first, second, third] = ["02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"];
 
@@ -401,7 +404,7 @@ describe("line breaks in a node's answer", () => {
     const config = "a\nb\u2028c";
     serve(
       machineConfigs({ v1alpha1: config }),
-      resources("extensions", { 0: { metadata: { version: text, extraInfo: text } } }),
+      resources("extensions", { 0: { metadata: { name: "a", version: text, extraInfo: text } } }),
     );
     expect((await talos.configs(c1)).active).toBe(config);
     expect(await talos.api.get(c1, "extensions")).toMatchObject([
@@ -427,4 +430,20 @@ test("the servers from DHCP are told from those of other sources", async () => {
     { kind: "name server", address: "2001:db8::1", link: "bond0.20" },
     { kind: "time server", address: "192.0.2.2", link: "eth0" },
   ]);
+});
+
+test("a list that Go has written as null is empty", async () => {
+  const machine = { stage: "running", status: { ready: true, unmetConditions: null } };
+  serve(resources("machinestatus", { machine }));
+  expect(await talos.machineStatus(c1)).toEqual({ stage: "running", unmetConditions: [] });
+});
+
+test("a user's static pod may have any annotations", async () => {
+  serve(
+    resources("staticpods", {
+      a: { metadata: { name: "a", annotations: { port: 80 } } },
+      b: { metadata: { name: "b", annotations: null } },
+    }),
+  );
+  expect(await talos.staticPods(c1)).toMatchObject([{ name: "a" }, { name: "b" }]);
 });
