@@ -1,5 +1,4 @@
 /** Reads Image Factory schematics, and computes their IDs and image names offline. */
-import { Document, parse, visit } from "yaml";
 import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
 import { readOptionalText } from "../../util/reader.ts";
@@ -9,6 +8,7 @@ import { parseYaml } from "../../util/yaml.ts";
 import { scalarsIn } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { isEncrypted, locationOf } from "../secrets/references.ts";
+import { encodeLikeGo } from "./go-yaml.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
@@ -149,27 +149,6 @@ export function parseSchematic(file: string, text: string): DeclaredSchematic {
     file,
     extensions: systemExtensions?.officialExtensions ?? [],
   };
-}
-
-/** Reproduces Go's YAML encoder byte for byte, because the ID is a digest of its output. */
-function encodeLikeGo(value: object): string {
-  const document = new Document(value, { version: "1.1" });
-  visit(document, {
-    Scalar(_, node) {
-      // Go double-quotes strings that would be read back as numbers or booleans.
-      const { value } = node;
-      if (
-        typeof value === "string" &&
-        /^[\w.:+~<-]+$/.test(value) &&
-        parse(value, { version: "1.1" }) !== value
-      )
-        node.type = "QUOTE_DOUBLE";
-    },
-  });
-  // Inside a list item, Go indents block scalars to a multiple of four columns.
-  return document
-    .toString({ indent: 4, lineWidth: 0, singleQuote: true })
-    .replace(/^ {4}meta:\n(?: {8}.*\n|\n)*/m, (meta) => meta.replace(/^ {14}/gm, " ".repeat(12)));
 }
 
 function withoutEmpty(value: object): Record<string, unknown> {

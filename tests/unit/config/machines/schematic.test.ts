@@ -55,6 +55,17 @@ test("ambiguous strings are quoted as Image Factory quotes them", () => {
   );
 });
 
+test.each([
+  ["a ", "'a '"],
+  ["a\nb ", '"a\\nb "'],
+  ["a \nb", '"a \\nb"'],
+])("the string %j, with a space at the end of a line, is written as %s", (value, written) => {
+  const schematic = JSON.stringify({ customization: { embeddedMachineConfiguration: value } });
+  expect(parseSchematic("schematic.yaml", schematic).text).toBe(
+    `customization:\n    embeddedMachineConfiguration: ${written}\n`,
+  );
+});
+
 test("an unknown key is refused, as the factory would", () => {
   expect(() => parseSchematic("schematic.yaml", "customization: { extraKernelArg: [x] }")).toThrow(
     "did you mean extraKernelArgs?",
