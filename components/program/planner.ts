@@ -12,6 +12,7 @@ import { previousToolWarnings } from "../../lib/config/previous-tools.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import type { Settings } from "../../lib/config/settings.ts";
 import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
+import { resubmitSchematics } from "../../lib/operations/resubmit-schematics.ts";
 import { formatReadiness } from "../../lib/releases/flux/readiness.ts";
 import { pendingInstalls } from "../../lib/releases/observe.ts";
 import { safeMessageOf } from "../../lib/rollout/model/events.ts";
@@ -79,6 +80,9 @@ async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Pro
     await checkNewCluster(planned);
   // A preview without refusals prints its plan later, in `reportPreview`.
   if (mode === "up" || planned.plan.prevented.refusals.length > 0) reportPlan(planned.plan);
+  if (mode === "up" && planned.plan.prevented.refusals.length === 0)
+    for (const text of await resubmitSchematics(stack, planned.plan.work.actions))
+      log("warn", text);
   // An update reports on Flux at its end, in `reportFlux`.
   const failing = planned.flux?.readiness?.filter(({ state }) => state === "failing") ?? [];
   if (mode === "preview") for (const each of failing) log("warn", formatReadiness(each));

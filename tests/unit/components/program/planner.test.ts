@@ -4,6 +4,7 @@ import { warned } from "../../../../components/program/log.ts";
 import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type PlannedStack, planStack } from "../../../../lib/operations/plan-stack.ts";
+import { resubmitSchematics } from "../../../../lib/operations/resubmit-schematics.ts";
 import { checkRebuild, type Rebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { defaultSettings } from "../../../project.ts";
@@ -23,6 +24,7 @@ vi.mock("../../../../lib/config/load.ts", () => ({
   openStack: async () => ({ warnings: [], secretValues: [] }),
 }));
 vi.mock("../../../../lib/operations/plan-stack.ts");
+vi.mock("../../../../lib/operations/resubmit-schematics.ts", { spy: true });
 vi.mock("../../../../lib/releases/rebuild/check.ts", { spy: true });
 
 test.each(["preview", "up --skip-preview"])(
@@ -91,4 +93,15 @@ test("an invalid override stops the program while it loads the stack", async () 
   onTestFinished(() => void vi.unstubAllEnvs());
   const created = createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
   await expect(created).rejects.toThrow("check/image-drift/w1");
+});
+
+test.each([
+  ["an update", 1, false],
+  ["a preview", 0, true],
+])("%s submits the schematics again %i times", async (_, times, isPreview) => {
+  await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "a", "test", isPreview);
+  vi.mocked(planStack).mockResolvedValue({ plan: planWith({}) } as PlannedStack);
+  vi.mocked(resubmitSchematics).mockClear();
+  await (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
+  expect(resubmitSchematics).toHaveBeenCalledTimes(times);
 });
