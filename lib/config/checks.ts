@@ -297,8 +297,8 @@ const versions = {
   "board-overlay": { against: "Giving an amd64 machine an image with an arm64 board's overlay" },
   "kernel-arguments": {
     against:
-      "Losing kernel arguments in an upgrade, or upgrading before the edit that makes GRUB " +
-      "use them",
+      "Losing kernel arguments in an upgrade, adding some that GRUB will ignore, or upgrading " +
+      "before the edit that makes GRUB use them",
     override: { scope: "run", subject: "<node>", risk: "boots the node without those arguments" },
   },
   "custom-image": {

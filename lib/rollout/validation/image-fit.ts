@@ -47,7 +47,7 @@ export function checkImageFit(
     ...ofFactory,
     ...checkOverlay(node, { schematic, architecture: machine.details?.architecture }),
     ...(grubIgnoresSchematic(machine.active)
-      ? checkIgnoredArguments(node, machine, inputs)
+      ? checkIgnoredArguments(node, machine, schematic, inputs)
       : checkLinkNames(node, machine, schematic)),
   ];
 }
@@ -103,12 +103,14 @@ function checkFactory(node: NodeSpec, machine: ConfiguredNode): Finding[] {
  * Reports the arguments that GRUB will lack after an upgrade. The installer reads the active
  * config, because a node gets its new config only after the upgrade.
  *
- * Two cases are refused: the loss of an argument, which going back does not undo, and an edit that
- * has the cure but would apply it too late.
+ * Three cases are refused: the loss of an argument, which going back does not undo, a new argument,
+ * for which the node would reboot in vain, and an edit that has the cure but would apply it too
+ * late. An argument that has always been missing only gets a warning.
  */
 function checkIgnoredArguments(
   node: NodeSpec,
   machine: ConfiguredNode,
+  runningSchematic: string,
   { observed }: PlanInputs,
 ): Finding[] {
   const boot = machine.details?.kernelBoot;
@@ -125,6 +127,10 @@ function checkIgnoredArguments(
   const missing = new Set([...lost, ...missingFrom(boot.commandLine, inSchematic)]);
   if (missing.size === 0) return [];
 
+  const declaredBefore = schematicArgumentsOf(runningSchematic);
+  const addsArgument = [...missing].some(
+    (argument) => !declaredBefore.includes(argument) && !mayOutlastUpgrade(argument, image),
+  );
   const hasCure = !grubIgnoresSchematic(node.machineConfig);
   // A repair cannot wait for another run, and Talos has the setting only since v1.12.
   const canCureFirst =
@@ -134,7 +140,7 @@ function checkIgnoredArguments(
   return [
     refusalIf(
       "kernel-arguments",
-      canCureFirst && (hasCure || lost.length > 0),
+      canCureFirst && (hasCure || lost.length > 0 || addsArgument),
       "with the config that it runs now, the upgrade would leave GRUB without these kernel " +
         `arguments: ${[...missing].map(showArgument).join(" ")}`,
       edit(

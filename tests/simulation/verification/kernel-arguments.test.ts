@@ -9,6 +9,7 @@ import {
   expectRefused,
   killUpAfter,
   previewText,
+  rewriteTalos,
   smallCluster,
   upgradedBy,
 } from "../support/helpers.ts";
@@ -44,9 +45,19 @@ describe("a new argument that GRUB ignores", () => {
     return sim;
   }
 
-  test("gets a warning, and stops this run and the next at the first node", async () => {
-    const sim = await adding();
-    expect(await previewText(sim)).toMatch(/GRUB without these kernel arguments: iommu=pt/);
+  /** The machines claim to use systemd-boot, so that only the reboot shows the problem. */
+  async function addingUnnoticed(schematicId?: string, before?: string) {
+    const sim = await adding(schematicId, before);
+    rewriteTalos("kernelBoot", (boot) => ({ ...boot, bootedWithUki: true }));
+    return sim;
+  }
+
+  test("is refused before any node reboots", async () => {
+    expectRefused(await (await adding()).up(), "kernel-arguments", "check/kernel-arguments/c1");
+  });
+
+  test("stops this run and the next at the first node, if the plan could not tell", async () => {
+    const sim = await addingUnnoticed();
     const run = await sim.up();
     expectFailed(run, ["verification-failed", "kernel argument iommu=pt"]);
     expect(upgradedBy(run)).toEqual(["c1"]);
@@ -56,8 +67,11 @@ describe("a new argument that GRUB ignores", () => {
     expect(rerun.seconds).toBeLessThan(100);
   });
 
-  test("arrives by the steps that the stop prints", async () => {
-    const sim = await adding();
+  test.each([
+    ["refusal", adding],
+    ["stop", addingUnnoticed],
+  ])("arrives by the steps that the %s prints", async (_, add) => {
+    const sim = await add();
     expect((await sim.up()).error).toContain("grubUseUKICmdline");
     sim.stack.patch(cure);
     sim.stack.schematicId = "plain";
@@ -67,14 +81,19 @@ describe("a new argument that GRUB ignores", () => {
     expectOnAll(sim, "iommu=pt");
   });
 
-  test("can be accepted for one node", async () => {
+  test("may stay missing with the overrides that the refusal prints", async () => {
     const sim = await adding();
+    await converge(sim, { allow: oneRunNamesOf(await sim.up()) });
+  });
+
+  test("can be accepted for one node after its reboot", async () => {
+    const sim = await addingUnnoticed();
     const allow = oneRunNamesOf(await sim.up());
     expect(upgradedBy(await sim.up({ allow }))).toHaveLength(1);
   });
 
   test("is noticed after a killed run", async () => {
-    const sim = await adding();
+    const sim = await addingUnnoticed();
     await killUpAfter(sim, "upgrade c1");
     expectFailed(await sim.up(), ["verification-failed", "iommu=pt"]);
   });
@@ -82,7 +101,7 @@ describe("a new argument that GRUB ignores", () => {
   test.each([[[]], [[cure]]])(
     "can be reverted to a value that was missing too, with the patches %j",
     async (patches) => {
-      const sim = await adding("iommuOff", "iommu");
+      const sim = await addingUnnoticed("iommuOff", "iommu");
       expectFailed(await sim.up(), ["verification-failed", "iommu=off"]);
       sim.stack.schematicId = "iommu";
       for (const patch of patches) sim.stack.patch(patch);
@@ -92,7 +111,9 @@ describe("a new argument that GRUB ignores", () => {
 
   test("is neither printed nor stored with a secret value", async () => {
     const sim = await adding("token");
-    const texts = [await previewText(sim), (await sim.up()).error, await problemsInStatus(sim)];
+    const refusal = (await sim.up()).error;
+    rewriteTalos("kernelBoot", (boot) => ({ ...boot, bootedWithUki: true }));
+    const texts = [refusal, (await sim.up()).error, await problemsInStatus(sim)];
     for (const text of [...texts, JSON.stringify(sim.recordOf("c1"))])
       expect(text).not.toContain("Hunter2");
     for (const text of texts) expect(text).toContain("agent.url=(redacted)");
