@@ -8,6 +8,7 @@ import {
   type Machine,
   type NewStack,
 } from "../../lib/setup/new-stack.ts";
+import { shellWord } from "../../lib/util/command-line.ts";
 import { formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
@@ -38,7 +39,7 @@ function formatLeftoverData({ address, disks }: Machine): string[] {
   if (!ephemeral) return [];
   return [
     "  It still has data from a previous cluster. To erase that data:",
-    `    talosctl -n ${address} wipe disk ${ephemeral.id} --insecure --drop-partition`,
+    `    talosctl -n ${address} wipe disk ${shellWord(ephemeral.id ?? "")} --insecure --drop-partition`,
   ];
 }
 

@@ -4,6 +4,7 @@ import type { Disk } from "../../clients/talos/api.ts";
 import { isBootImage } from "../../machine-config/install-disk.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
+import { shellWord } from "../../util/command-line.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
@@ -11,7 +12,7 @@ import { command, edit } from "../stop/remedy.ts";
 
 /** The command that empties a disk, such as `sda`, of a machine in maintenance mode. */
 export const wipeCommand = (address: string, disk: string) =>
-  `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
+  `talosctl -n ${address} wipe disk ${shellWord(disk)} --insecure --skip-volume-check`;
 
 /**
  * Compares the disk that Talos would use with `installDisk`.

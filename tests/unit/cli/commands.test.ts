@@ -111,6 +111,12 @@ test("init wraps hardware descriptions at 100 columns, without losing a word", (
   expect(text.replace(/\s+/g, " ")).toContain(why);
 });
 
+test("init quotes a partition's name, which the machine chooses, in the command that wipes it", () => {
+  const volumes = [{ id: "sda4; reboot", type: "partition", partition_label: "EPHEMERAL" }];
+  const machine = { disks: [{ dev_path: "/dev/sda", size: 1, volumes }], extensions: [] };
+  expect(formatMachine(machine as unknown as Machine)).toContain("wipe disk 'sda4; reboot' --");
+});
+
 test.each([
   ["up", "home", "pulumi stack select --create --stack home"],
   ["preview", "home", "pulumi stack select --create --stack home"],
