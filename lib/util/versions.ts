@@ -29,7 +29,7 @@ interface TalosMinor {
  * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/constants/constants.go
  */
 const talosMinors: readonly [TalosMinor, ...TalosMinor[]] = [
-  { talos: "v1.15", kubernetes: "v1.38", etcd: undefined },
+  { talos: "v1.15", kubernetes: "v1.38", etcd: "3.7" },
   { talos: "v1.14", kubernetes: "v1.37", etcd: "3.7" },
   { talos: "v1.13", kubernetes: "v1.36", etcd: "3.6" },
   { talos: "v1.12", kubernetes: "v1.35", etcd: "3.6" },

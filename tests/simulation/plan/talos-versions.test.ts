@@ -118,6 +118,24 @@ describe("an upgrade to Talos 1.15", () => {
     await converge(sim);
   });
 
+  test("is refused while the node has a flag for a token webhook, which it rejects", async () => {
+    const sim = await smallCluster();
+    const extraArgs = { "authentication-token-webhook-cache-ttl": "1m" };
+    const patch = document("KubeAPIServerConfig", { extraArgs });
+    sim.stack.patch(patch, "c1");
+    await converge(sim);
+    sim.stack.talosVersion = "v1.15.0";
+    expectStopped(await sim.up(), { check: "rejected-config", message: /token-webhook/ });
+  });
+
+  test("keeps the way back, because etcd keeps its minor version", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.15.0";
+    expect((await converge(sim)).plan?.shown.noWayBack).toBeUndefined();
+    sim.stack.talosVersion = "v1.14.1";
+    await converge(sim, { allow: ["downgrade/v1.15.0"] });
+  });
+
   const checkTrustd = { machine: { features: { trustdCheckExtKeyUsage: true } } };
 
   test.each([

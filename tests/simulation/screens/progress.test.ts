@@ -202,11 +202,11 @@ describe("a version that breaks a node ends with the command that goes back", ()
 });
 
 test("a halt ends with the command that applies a fix which is no revert", async () => {
-  const sim = await smallCluster();
+  const sim = await smallCluster({ stack: { talosVersion: "v1.13.9" } });
   sim.cluster.workloads.add("DaemonSet", "gpu").failsOn = ({ image }) =>
-    image.talosVersion === "v1.15.0" && image.schematicId !== otherSchematic;
+    image.talosVersion === "v1.14.1" && image.schematicId !== otherSchematic;
   sim.wait(60);
-  sim.stack.talosVersion = "v1.15.0";
+  sim.stack.talosVersion = "v1.14.1";
   const { summary } = await recordUp(sim);
 
   sim.stack.schematicId = otherSchematic;
@@ -236,11 +236,11 @@ test("a second halt offers the version from before the first", async () => {
 });
 
 test("a halt at a new minor version offers no revert, and its way out works", async () => {
-  const sim = await smallCluster();
+  const sim = await smallCluster({ stack: { talosVersion: "v1.13.9" } });
   const gpu = sim.cluster.workloads.add("DaemonSet", "gpu");
-  gpu.failsOn = (machine) => machine.image.talosVersion === "v1.15.0";
+  gpu.failsOn = (machine) => machine.image.talosVersion === "v1.14.1";
   sim.wait(60);
-  sim.stack.talosVersion = "v1.15.0";
+  sim.stack.talosVersion = "v1.14.1";
   const { summary } = await recordUp(sim);
   expect(summary).toMatch(/1\. phoebe cannot take this minor upgrade back.*by\s+hand/s);
   expect(summary).not.toContain("To go back");
