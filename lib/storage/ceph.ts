@@ -46,7 +46,6 @@ export const ceph: StorageSystem = {
   name: "Ceph",
   group: "ceph.rook.io",
   version: "v1",
-  healthFrom: "cephclusters",
   statusLagSeconds: 60,
   // While an OSD is down, and until all placement groups are clean again, Rook replaces its budget
   // for all OSDs with a closed budget for each other failure domain, such as a host. See

@@ -34,7 +34,6 @@ export const cloudNativePg: StorageSystem = {
   name: "CloudNativePG",
   group: "postgresql.cnpg.io",
   version: "v1",
-  healthFrom: "clusters",
   // The operator watches its pods, whose readiness is probed every ten seconds.
   statusLagSeconds: 15,
   budgets: {

@@ -54,7 +54,6 @@ export const longhorn: StorageSystem = {
   name: "Longhorn",
   group: "longhorn.io",
   version: "v1beta2",
-  healthFrom: "volumes",
   // A volume reports no health while it is being attached again.
   statusLagSeconds: 60,
   budgets: {

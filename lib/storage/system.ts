@@ -1,6 +1,15 @@
 /**
- * The interface to storage systems that replicate data across nodes. To support another system,
- * implement `StorageSystem` in a file of this folder, and add it to the list in systems.ts.
+ * The interface to storage systems that replicate data across nodes. To support another system:
+ *
+ * 1. Implement `StorageSystem` in a file of this folder, and add it to the list in systems.ts.
+ * 2. If no `StorageConditionType` fits its problems, add one, and describe it in
+ *    rollout/model/conditions.ts.
+ * 3. Run `npm run generate:schema` and `npm run generate:reference`, and update the guides.
+ *
+ * That is only enough for a system like the present ones, which reports its health in the custom
+ * resources of one API group, and protects its data with PodDisruptionBudgets. `readHealth` can list
+ * nothing else, and `budgets` is required. For any other system, such as LINSTOR, this interface and
+ * its callers in rollout/observe/ have to change too.
  */
 import type { LabelSelector, Pod } from "../clients/kubernetes/types.ts";
 import type { DataSource, KnownData } from "./data.ts";
@@ -136,8 +145,6 @@ export interface StorageSystem {
   readonly csiDrivers: readonly RegExp[];
   /** A label of the pods that `readHealth` covers, so that they do not also count as a workload. */
   readonly checkedPodLabel?: string;
-  /** The resource whose objects report the health, such as `volumes`. */
-  readonly healthFrom: string;
   /** For how long after a node's disruption the reported health may not show that disruption. */
   readonly statusLagSeconds: number;
   readonly budgets: StorageBudgets;
