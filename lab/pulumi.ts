@@ -46,13 +46,15 @@ export function labVariables(folder: string, stack: string): Record<string, stri
     TALOSCONFIG: join(folder, `talosconfig.${stack}`),
     // While that file is missing, talosctl would fall back on ~/.talos/config.
     TALOS_HOME: join(folder, "talosctl"),
+    // A shim of mise would give its program the variables in the user's mise.toml.
+    MISE_NO_ENV: "1",
   };
 }
 
 /** The variables that a lab does not inherit. */
 const withheldVariables = [
-  // These lead to a real backend, cluster or vault.
-  /^(PULUMI_|HELM_(KUBE|NAMESPACE|DRIVER)|KUBERNETES_|OP_|SOPS_)/,
+  // These lead to a real backend, cluster, saved plan or vault.
+  /^(PULUMI_|PHOEBE_|HELM_(KUBE|NAMESPACE|DRIVER)|KUBERNETES_|OP_|SOPS_)/,
   // These run the user's code in bash, which could set the others again.
   /^(PROMPT_COMMAND$|BASH_ENV$|BASH_FUNC_)/,
   // `npm run` sets these for its own script only.

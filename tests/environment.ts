@@ -9,7 +9,8 @@ import { join, resolve } from "node:path";
 const inherited = [
   /^(PATH|HOME|USER|TERM|NO_COLOR|CI|GITHUB_ACTIONS)$/,
   /^(NODE_ENV|NODE_COMPILE_CACHE|TEST|VITEST\w*)$/,
-  // The tests' own settings.
+  // The tests' own settings. Some tests do more for a certain npm script.
+  /^npm_lifecycle_event$/,
   /^LAB_(TOOLS|PUBLISHERS|HELM|KUBERNETES_PLUGIN)$/,
   /^(SIMULATION|MUTATION|IMPORT)_(SEED|COUNT)$/,
   /^(BENCH_ROUNDS|REBUILD_SECONDS|TALOS_SCHEMA|CONTRACT_\w+)$/,
@@ -51,6 +52,8 @@ export function useTestEnvironment(): void {
     TZ: "UTC",
     // On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
     TMPDIR: realpathSync(tmpdir()),
+    // A shim of mise would give its program the variables in the user's mise.toml.
+    MISE_NO_ENV: "1",
     // Without these, each program would use the user's files in the home folder.
     KUBECONFIG: join(home, "kubectl/config"),
     KUBECACHEDIR: join(home, "kubectl"),

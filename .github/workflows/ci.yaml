@@ -38,7 +38,7 @@ jobs:
       - &go
         uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
-          go-version-file: lab/machines/go.mod
+          go-version-file: lab/tools/pulumi/go.mod # the module that needs the newest Go
           cache: false
       - run: npm run test:integration
 
@@ -100,7 +100,7 @@ jobs:
       - name: Check that the plugins are the official ones
         if: matrix.plugins == 'official'
         run: |
-          if find ~/.cache/phoebe/tools -type f -name 'pulumi-*' -size -2k | grep .; then
+          if find ~/.cache/phoebe/tools/home/plugins -name 'pulumi-resource-*' -size -2k | grep .; then
             echo "::error::These plugins could not be downloaded. The previous step says why."
             exit 1
           fi

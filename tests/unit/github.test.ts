@@ -3,6 +3,7 @@
 import { globSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { starterApps } from "../../lib/setup/project.ts";
+import { sortVersions } from "../../lib/util/versions.ts";
 import { jobs, steps, workflows } from "./github.fixtures.ts";
 
 test("every action is pinned by its commit", () => {
@@ -174,6 +175,15 @@ test("the tests that run on macOS use only the loopback addresses that its job a
   expect(globSync("tests/integration/**/*.ts", { exclude }).filter(namesOwnAddress)).toEqual([]);
   const macos = jobs.find(({ name }) => name.endsWith("ci.yaml: macos"));
   expect(JSON.stringify(macos?.steps)).toContain("node tests/loopback.ts");
+});
+
+test("the workflows install a Go that builds every module of the lab", () => {
+  const versionIn = (file: unknown) => /^go (.*)/m.exec(readFileSync(String(file), "utf8"))?.[1];
+  const needed = globSync("lab/{go.work,**/go.mod}").map((file) => `v${versionIn(file)}`);
+  const files = steps.flatMap((step) => step.with?.["go-version-file"] ?? []);
+  expect(new Set(files.map((file) => `v${versionIn(file)}`))).toEqual(
+    new Set([sortVersions(needed).at(-1)]),
+  );
 });
 
 test("a workflow that runs on a schedule is off until a repository variable is set", () => {

@@ -40,6 +40,7 @@ describe("the lab's shell", () => {
   test("has nothing that leads to the user's cluster, backend or vault", async () => {
     const names = [
       ...["KUBECONFIG", "TALOSCONFIG", "HELM_KUBEAPISERVER", "KUBERNETES_SERVICE_HOST"],
+      "PHOEBE_SAVE_PLAN",
       ...["PULUMI_BACKEND_URL", "PULUMI_ACCESS_TOKEN", "OP_SERVICE_ACCOUNT_TOKEN", "SOPS_AGE_KEY"],
     ];
     const env = { ...Object.fromEntries(names.map((name) => [name, "REAL"])), EDITOR: "ed" };
