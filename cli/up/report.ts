@@ -1,7 +1,6 @@
 /** Collects what Pulumi reports during a preview or an update. */
 import type { DiagnosticEvent, EngineEvent } from "@pulumi/pulumi/automation/index.js";
 import { stoppedMessage } from "../../lib/steps/protocol.ts";
-import { redact } from "../../lib/util/redact.ts";
 import { screenStyle } from "../../lib/util/style.ts";
 import { type Change, isPhoebeStep, resourceNameOf, stackType, verbOf } from "./changes.ts";
 
@@ -105,8 +104,7 @@ export function markMessages(messages: readonly string[]): string[] {
     label === "error:" ? screenStyle.danger(label) : screenStyle.warning("Warning:");
   return messages.flatMap((text, index) => [
     ...(index > 0 && labelPattern.test(text) ? screenStyle.gap : []),
-    // The filter recognizes a short secret by the characters next to it, which a mark would hide.
-    redact(text).replace(labelPattern, mark),
+    text.replace(labelPattern, mark),
   ]);
 }
 

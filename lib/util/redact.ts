@@ -204,13 +204,22 @@ function findSecrets(text: string): Range[] {
   );
 }
 
+/** Removes colors and styles. Other escape sequences stay, so that the filter shows them. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: A mark is an escape sequence.
+export const withoutMarks = (text: string) => text.replace(/\x1b\[\d+m/g, "");
+
+/** How many characters beside a match are read, which leaves room for several nested styles. */
+const neighborhood = 64;
+
 /**
  * Whether a match is the secret rather than a coincidence. References also supply values such as
  * `admin` or `443`. Replacing those everywhere would garble messages, and reveal them by context.
  */
 function isOccurrenceSecret(spelling: string, text: string, start: number, end: number): boolean {
   if (spelling.length >= distinctiveLength) return true;
-  const [before, after] = [text.slice(Math.max(0, start - 2), start), text.charAt(end)];
+  // The reader does not see the colors between a secret and its neighbors.
+  const before = withoutMarks(text.slice(Math.max(0, start - neighborhood), start)).slice(-2);
+  const after = withoutMarks(text.slice(end, end + neighborhood)).charAt(0);
   if (!isCommon(spelling)) {
     // 10.0.0.1 does not occur in 10.0.0.11.
     return !/\d\d$/.test(before + spelling.charAt(0)) && !/^\d\d/.test(spelling.at(-1) + after);

@@ -3,7 +3,9 @@
  * it looks. Color only repeats what the words say, so nothing is lost without it.
  */
 import { styleText } from "node:util";
-import { redact } from "./redact.ts";
+import { withoutMarks } from "./redact.ts";
+
+export { withoutMarks };
 
 /** Only the terminal's basic colors are used, because its theme fits them to its background. */
 const formats = {
@@ -39,21 +41,14 @@ function createStyle(gap: string[], mark: (role: Role, text: string) => string):
 /** For logs, errors, comments and Pulumi's diagnostics: no marks, and no blank lines. */
 export const plainStyle = createStyle([], (_, text) => text);
 
-/**
- * For phoebe's own commands. It always marks, so print the result through {@link forStream}. It
- * redacts first, because the filter recognizes a short secret by the characters next to it.
- */
+/** For phoebe's own commands. It always marks, so print the result through {@link forStream}. */
 export const screenStyle = createStyle([""], (role, text) =>
-  styleText([...formats[role]], redact(text), { validateStream: false }),
+  styleText([...formats[role]], text, { validateStream: false }),
 );
 
 /** Matches a text that `screenStyle.command` has marked. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: A mark is an escape sequence.
 export const markedCommand = /\x1b\[36m[^\x1b]*/;
-
-/** Removes the marks. Other escape sequences stay, so that the output filter shows them. */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: A mark is an escape sequence.
-export const withoutMarks = (text: string) => text.replace(/\x1b\[\d+m/g, "");
 
 /** Removes the marks unless Node.js finds colors wanted, by the terminal, NO_COLOR and FORCE_COLOR. */
 export const forStream = (text: string, stream: NodeJS.WriteStream = process.stdout) =>

@@ -21,7 +21,11 @@ test("the output filter lets every mark through", () => {
   for (const mark of Object.values(markers)) expect(filterText(mark("a"))).toBe(mark("a"));
 });
 
-test("a mark does not hide a short secret from the filter", () => {
+test.each([
+  screenStyle.good("+ password: hunter"),
+  `password: ${screenStyle.danger("hunter")}\n`,
+  `"${screenStyle.strong(screenStyle.command("hunter"))}" is wrong`,
+])("a mark does not hide a short secret from the filter: %j", (text) => {
   registerSecrets(["hunter"]);
-  expect(filterText(screenStyle.good("+ password: hunter"))).not.toContain("hunter");
+  expect(filterText(text)).not.toContain("hunter");
 });
