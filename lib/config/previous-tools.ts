@@ -12,7 +12,7 @@ import { isOlder, versionPattern } from "../util/versions.ts";
 import { scalarsIn } from "../util/yaml-scalars.ts";
 import { shortName } from "./machines/patch-checks.ts";
 import type { Cluster } from "./schema.ts";
-import { fileField, locationOf } from "./secrets/references.ts";
+import { fileField, locationOf, replaceEmbeddedReferences } from "./secrets/references.ts";
 
 /** The main files of talhelper and TOPF, and the templates from which some users generate them. */
 export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"].flatMap(
@@ -94,7 +94,8 @@ const variable = /\$\{\w+[^}]*\}|\{\{-? *[.\w][^}]*\}\}/;
 export function variableWarnings(file: string, text: string): Problem[] {
   if (!variable.test(text)) return [];
   return scalarsIn(text).flatMap((scalar) => {
-    const [found] = variable.exec(scalar.value) ?? [];
+    // An embedded reference is no variable. It is either resolved, or refused with its own error.
+    const [found] = variable.exec(replaceEmbeddedReferences(scalar.value, () => "")) ?? [];
     if (!found || fileField.test(scalar.path) || anywhere.hasOwnVariables.test(scalar.path))
       return [];
     const detail =

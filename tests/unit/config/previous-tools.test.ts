@@ -37,6 +37,14 @@ describe("a variable in a patch", () => {
   });
 
   test.each([
+    ["TS_AUTHKEY={{ op://home/tailscale/key }}", 0],
+    [`URL={{ op://home/tailscale/key }}@${shell}`, 1],
+  ])("is told from an embedded reference in %s", (entry, count) => {
+    const patch = { kind: "ExtensionServiceConfig", environment: [entry] };
+    expect(variableWarnings("a.yaml", JSON.stringify(patch))).toHaveLength(count);
+  });
+
+  test.each([
     { machine: { files: [{ content: shell }] } },
     { machine: { pods: [{ spec: { containers: [{ args: [shell] }] } }] } },
     { cluster: { inlineManifests: [{ contents: shell }] } },
