@@ -15,7 +15,8 @@ import { stackInEnvironment } from "./select-stack.ts";
 export function createStack(root: string, stack: string): string[] {
   // `pulumi up --stack` can create a stack, but does not select it. Later advice, which is a plain
   // `pulumi up`, would then open a menu or go to another stack.
-  const args = ["stack", "select", "--create", stack];
+  // Pulumi refuses a name without --stack if PULUMI_OPTION_STACK is set.
+  const args = ["stack", "select", "--create", "--stack", stack];
   const all = [`pulumi ${args.join(" ")}`, "pulumi up"];
   if (!hasBackend(root)) return [`pulumi login '${localBackendUrl}'`, ...all];
 

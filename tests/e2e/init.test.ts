@@ -66,7 +66,7 @@ test("new machines become a cluster", async () => {
     const { exitCode, all } = await init(...answers);
     expect([exitCode, all]).toEqual([
       0,
-      expect.stringContaining("pulumi stack select --create table"),
+      expect.stringContaining("pulumi stack select --create --stack table"),
     ]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
       config: Record<string, { installDisk: string; pin?: object }[]>;

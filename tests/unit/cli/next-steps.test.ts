@@ -30,7 +30,7 @@ test.each([
   arrange();
   expect(startProject()).toEqual({
     projectFile: expect.stringContaining("url: file://~?metadata=skip"),
-    commands: ["pulumi stack select --create home", "pulumi up"],
+    commands: ["pulumi stack select --create --stack home", "pulumi up"],
   });
 });
 
@@ -44,7 +44,7 @@ test.each([
   arrange();
   expect(startProject()).toEqual({
     projectFile: expect.not.stringContaining("backend"),
-    commands: ["pulumi stack select --create home", "pulumi up"],
+    commands: ["pulumi stack select --create --stack home", "pulumi up"],
   });
 });
 
@@ -53,7 +53,7 @@ test("an existing project without any backend is not changed, and the user logs 
     projectFile: "name: mine\n",
     commands: [
       "pulumi login 'file://~?metadata=skip'",
-      "pulumi stack select --create home",
+      "pulumi stack select --create --stack home",
       "pulumi up",
     ],
   });
@@ -66,12 +66,16 @@ test("two projects have different names, and so different states", () => {
 
 test.each([
   ["creates the stack, only pulumi up is left", 0, ["pulumi up"]],
-  ["fails, the user gets its command", 1, ["pulumi stack select --create home", "pulumi up"]],
+  [
+    "fails, the user gets its command",
+    1,
+    ["pulumi stack select --create --stack home", "pulumi up"],
+  ],
 ])("if Pulumi %s", (_, exitCode, commands) => {
   const bin = project();
   writeScript(join(bin, "pulumi"), [`echo "$*" > ${bin}/arguments`, `exit ${exitCode}`]);
   vi.stubEnv("PATH", `${bin}:${process.env.PATH}`);
   vi.stubEnv("PULUMI_CONFIG_PASSPHRASE", "example");
   expect(startProject().commands).toEqual(commands);
-  expect(readText(bin, "arguments")).toBe("stack select --create home\n");
+  expect(readText(bin, "arguments")).toBe("stack select --create --stack home\n");
 });
