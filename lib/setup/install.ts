@@ -56,9 +56,10 @@ export async function installPhoebe(root: string): Promise<string | undefined> {
   const flags = ["--save", "--save-exact", "--ignore-scripts", "--no-audit", "--no-fund"];
   // Without a network, npm silently tries each dependency for more than a minute.
   const advice = "It needs to reach its registry, which you can check with npm ping.";
-  await awaitAnswer("npm", advice, (signal) =>
-    npm(root, ["install", ...flags, `phoebe@${source}`], signal),
-  );
+  const install = (signal: AbortSignal) =>
+    npm(root, ["install", ...flags, `phoebe@${source}`], signal);
+  const usualSeconds = 60;
+  await awaitAnswer("npm", advice, install, usualSeconds);
   for (const name of earlier) if (name !== tarball) rmSync(join(root, name));
   return tarball;
 }

@@ -6,7 +6,6 @@ export class NoAnswerError extends UserError {}
 
 /** Long enough to confirm a login in another window. A prompt that nobody sees then fails. */
 export const answerMinutes = 5;
-const silentSeconds = 5;
 
 let showWait = (text: string) => console.error(text);
 let hasAbandonedRequest = false;
@@ -21,12 +20,14 @@ export function showWaitsWith(show: (text: string) => void): void {
  *
  * @param advice - A sentence that says what the user can do about the wait.
  * @param request - Its signal is aborted once the result is no longer awaited.
+ * @param silentSeconds - How long the request may take without a waiting line.
  * @throws {NoAnswerError} After {@link answerMinutes}.
  */
 export async function awaitAnswer<T>(
   service: string,
   advice: string,
   request: (signal: AbortSignal) => Promise<T>,
+  silentSeconds = 5,
 ): Promise<T> {
   const controller = new AbortController();
   const expiry = Promise.withResolvers<never>();

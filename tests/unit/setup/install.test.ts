@@ -77,7 +77,9 @@ test("an npm that hangs gets a waiting line, and then an error", async () => {
   const { install } = await installerOf(published, "read never");
   vi.useFakeTimers();
   const failure = install(project()).catch(String);
-  await vi.advanceTimersByTimeAsync(10_000);
+  await vi.advanceTimersByTimeAsync(45_000);
+  expect(console.error).not.toHaveBeenCalledWith(expect.stringMatching(/^Waiting/));
+  await vi.advanceTimersByTimeAsync(20_000);
   expect(console.error).toHaveBeenLastCalledWith(expect.stringMatching(/^Waiting .* npm ping/));
   await vi.advanceTimersByTimeAsync(300_000);
   expect(await failure).toContain("npm did not answer");
