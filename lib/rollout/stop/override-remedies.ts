@@ -12,7 +12,8 @@ import { type OverrideRemedy, orderRemedies, type Remedy } from "./remedy.ts";
  * @param kept - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
  */
 export function allowForRun(names: readonly string[], kept: readonly string[]): OverrideRemedy[] {
-  const valid = names.filter(isOverride);
+  // Several faults can share an override, such as those of one service.
+  const valid = [...new Set(names)].filter(isOverride);
   return valid.length > 0 ? [{ action: "allow", names: valid, in: "run", kept }] : [];
 }
 
