@@ -1,4 +1,5 @@
 /** What all questions on a terminal have in common. */
+import { fstatSync } from "node:fs";
 import { isCancel, text } from "@clack/prompts";
 import { UserError } from "../lib/util/errors.ts";
 import { whilePrompting } from "../lib/util/output.ts";
@@ -19,12 +20,18 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
 }
 
 /**
- * Asks the user to type yes. A single key does not confirm, because it may have been typed before
- * the plan appeared.
+ * Asks the user to confirm the plan on standard output by typing yes. A single key does not confirm,
+ * because it may have been typed before the plan appeared.
  *
- * @throws {UserError} At any other answer, or without a terminal.
+ * @throws {UserError} At any other answer, without a terminal, or if the plan went to a file.
  */
 export async function askToProceed(question: string): Promise<void> {
+  if (canPrompt() && fstatSync(process.stdout.fd).isFile()) {
+    throw new UserError(
+      "Nothing was changed, because the plan went to a file instead of the screen.\n" +
+        "To see the plan and also keep it, pipe the output to tee. To skip the question, add --yes.",
+    );
+  }
   const answer = await readConfirmation(`${question} Type yes to continue`);
   if (!/^\s*y(es)?\s*$/i.test(String(answer))) throw new UserError("Nothing was changed.");
 }

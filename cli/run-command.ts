@@ -1,5 +1,7 @@
 import { UserError } from "../lib/util/errors.ts";
+import { redact } from "../lib/util/redact.ts";
 import { exitIfRequestHangs } from "../lib/util/slow-request.ts";
+import { forStream, screenStyle } from "../lib/util/style.ts";
 import { exitCodes } from "./exit-codes.ts";
 
 /** The user cancelled a prompt with Ctrl-C or Escape. */
@@ -20,7 +22,9 @@ export async function runCommand(action: () => Promise<unknown>): Promise<void> 
     process.exitCode = typeof result === "number" ? result : exitCodes.success;
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    process.stderr.write(`${error.message}\n`);
+    // The filter comes first, because a mark could split a secret that has several lines.
+    const text = redact(error.message).replace(/^.*/, screenStyle.danger);
+    process.stderr.write(forStream(`${text}\n`, process.stderr));
     // A signal handler may already have set the code.
     process.exitCode ||= error instanceof CancelledError ? exitCodes.interrupted : exitCodes.error;
   }

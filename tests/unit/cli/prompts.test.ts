@@ -1,9 +1,14 @@
+import { closeSync, openSync } from "node:fs";
+import { join } from "node:path";
 import { PassThrough } from "node:stream";
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { promptForConsent } from "../../../cli/consent.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
-import { CancelledError } from "../../../cli/run-command.ts";
+import { askToProceed } from "../../../cli/prompt.ts";
+import { CancelledError, runCommand } from "../../../cli/run-command.ts";
 import type { Machine, Volume } from "../../../lib/setup/new-stack.ts";
+import { UserError } from "../../../lib/util/errors.ts";
+import { project } from "../../project.ts";
 
 /** The mocked text prompt. Answering with a symbol simulates Ctrl-C. */
 const text = vi.hoisted(() => vi.fn());
@@ -23,6 +28,25 @@ function fakeStreams({ isTTY }: { isTTY: boolean }) {
 }
 
 afterEach(() => vi.restoreAllMocks());
+
+test("a plan that went to a file cannot be confirmed", async () => {
+  fakeStreams({ isTTY: true });
+  const fd = openSync(join(project(), "plan.txt"), "w");
+  onTestFinished(() => closeSync(fd));
+  vi.spyOn(process, "stdout", "get").mockReturnValue({ fd } as never);
+  await expect(askToProceed("Apply?")).rejects.toThrow("the plan went to a file");
+});
+
+test("the first line of a command's error is red in a terminal", async () => {
+  const write = fakeStreams({ isTTY: true });
+  Object.assign(process.stderr, { getColorDepth: () => 4 });
+  vi.spyOn(process, "stdout", "get").mockReturnValue(new PassThrough() as never);
+  onTestFinished(() => {
+    process.exitCode = undefined;
+  });
+  await runCommand(() => Promise.reject(new UserError("It failed.\nTry this.")));
+  expect(write).toHaveBeenCalledWith("\x1b[1m\x1b[31mIt failed.\x1b[39m\x1b[22m\nTry this.\n");
+});
 
 describe("confirming a wipe", () => {
   const partitions = [{ label: "STATE", device: "/dev/sda3" }];
