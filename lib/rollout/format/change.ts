@@ -3,6 +3,7 @@
 import { diff } from "node:util";
 import { stringify } from "yaml";
 import type { SchematicChange, SchematicItem } from "../../config/machines/schematic-contents.ts";
+import { oneLine } from "../../util/lines.ts";
 import { plainStyle, type Style } from "../../util/style.ts";
 import type { ShownChange } from "../model/plan.ts";
 
@@ -24,16 +25,36 @@ const effectNotes = {
  * Formats a config change as lines. A single value takes one line, such as
  * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff.
  */
-export function formatChange(
-  { path, before, after, effect }: ShownChange,
-  style = plainStyle,
-): string[] {
+export function formatChange(change: ShownChange, style = plainStyle): string[] {
+  const { path, before, after, effect } = change;
+  const document = formatWholeDocument(change, style);
+  if (document) return document;
   if ([before, after].some((json) => /^[[{]/.test(json ?? "")))
     return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after, style)];
   const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
   const values = `${style.removed(excerpt(from, to))} → ${style.good(excerpt(to, from))}`;
   return [`${path}: ${values}${effectNotes[effect]}`];
 }
+
+/** Formats a document that is added or removed. Undefined for any other change. */
+function formatWholeDocument(
+  { path, before, after, effect }: ShownChange,
+  style: Style,
+): string[] | undefined {
+  if (before && after) return undefined;
+  const { apiVersion, kind, name, ...fields } = JSON.parse(before ?? after ?? "null") ?? {};
+  if (!apiVersion || kind !== path.split("/")[0]) return undefined;
+  // The path of a removed document has no name, because the name may have to be redacted.
+  const title = before && name ? `${kind}/${oneLine(String(name))}` : path;
+  const [word, sign, mark] = after ? ["added", "+", style.good] : ["removed", "-", style.removed];
+  const lines = Object.keys(fields).length > 0 ? yamlLinesOf(fields) : [];
+  return [
+    `${title}: ${mark(word)}${effectNotes[effect]}`,
+    ...lines.map((line) => mark(`${sign} ${line}`)),
+  ];
+}
+
+const yamlLinesOf = (value: unknown) => stringify(value, { lineWidth: 0 }).trimEnd().split("\n");
 
 /** A worker chooses which schematic it reports, and must not push the plan off the screen. */
 const maxSchematicItems = 20;
@@ -61,8 +82,7 @@ export function formatSchematicChange(
 }
 
 function diffAsYaml(before: string | undefined, after: string | undefined, style: Style): string[] {
-  const linesOf = (json: string | undefined) =>
-    json ? stringify(JSON.parse(json), { lineWidth: 0 }).trimEnd().split("\n") : [];
+  const linesOf = (json: string | undefined) => (json ? yamlLinesOf(JSON.parse(json)) : []);
   const entries = diff(linesOf(before), linesOf(after));
   const isChanged = entries.map(([operation]) => operation !== 0);
   if (!isChanged.includes(true)) return ["  only redacted values change"];

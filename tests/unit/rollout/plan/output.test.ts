@@ -32,10 +32,8 @@ describe("a plan", () => {
     const before = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "a", b: { kind: "c" } };
     const changes = showChanges([{ path: ["LinkConfig"], before, after: undefined }]);
     const action = hideOldValues({ ...configure("c1", "now"), changes } as Action) as Action;
-    expect(formatPlan(planWith({ work: { actions: [action] } })).slice(-5)).toEqual([
-      "  - apiVersion: v1alpha1",
-      "  - kind: LinkConfig",
-      "  - name: (redacted)",
+    expect(formatPlan(planWith({ work: { actions: [action] } })).slice(-3)).toEqual([
+      "  LinkConfig/(redacted): removed",
       "  - b:",
       "  -   kind: (redacted)",
     ]);
@@ -160,6 +158,9 @@ describe("a change", () => {
     ["TimeSyncConfig.ntp.servers", ["old.example"], ["new.example"], "old.example"],
     ["machine.network.nameservers", ["1.1.1.1"], ["9.9.9.9"], "1.1.1.1"],
     ["machine.network.searchDomains", ["old.example"], ["new.example"], "old.example"],
+    ["KubeClusterConfig.endpoint", "https://old:6443", "https://new:6443", "old:6443"],
+    ["cluster.controlPlane.endpoint", "https://old:6443", "https://new:6443", "old:6443"],
+    ["KubeServiceAccountConfig.issuer.issuerURL", "https://old", "https://new", "https://old"],
     ["LinkConfig.mtu", 1500, 9000, "1500 → 9000"],
     ["machine.install.disk", "/dev/sda", "/dev/sdb", "no effect until Talos is reinstalled"],
     ["cluster.inlineManifests", undefined, [{ name: "a" }], "at the next Kubernetes upgrade"],
@@ -174,10 +175,16 @@ describe("a change", () => {
     expect(line.length).toBeLessThan(400);
   });
 
-  test("shows a new document as YAML", () => {
-    expect(show("LinkConfig", undefined, { name: "eth0", routes: [{ metric: 5 }] })).toBe(
-      "LinkConfig:\n+ name: eth0\n+ routes:\n+   - metric: 5",
-    );
+  test.each([
+    ["after", "eth0", { mtu: 9000 }, ["LinkConfig/eth0: added", "+ mtu: 9000"]],
+    ["before", "eth0", { mtu: 9000 }, ["LinkConfig/eth0: removed", "- mtu: 9000"]],
+    ["before", "eth0", {}, ["LinkConfig/eth0: removed"]],
+    ["before", "from-vault", {}, ["LinkConfig/(redacted): removed"]],
+  ])("names a document that only exists %s in its heading: %s %j", (side, name, fields, lines) => {
+    const document = { apiVersion: "v1alpha1", kind: "LinkConfig", name, ...fields };
+    const change = { path: ["LinkConfig"], name, before: undefined, after: undefined };
+    const shown = showChanges([{ ...change, [side]: document }]);
+    expect(shown.flatMap((each) => formatChange(each))).toEqual(lines);
   });
 
   test("shows only the lines of a list that are near a difference", () => {
