@@ -63,7 +63,6 @@ export function describePendingOperations(state: string): string[] {
       `To end this warning, run ${style.command(clear)}, and choose "clear".`
     : "If it was killed, the next update continues that work.";
   return [
-    ...style.gap,
     `${style.warning("Warning:")} Another run has not finished its work on ${names}. ${advice}`,
   ];
 }

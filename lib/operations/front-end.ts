@@ -13,6 +13,8 @@ import { makePreviewFolder, previewFileOf } from "./preview-file.ts";
 export interface ShownPlan {
   /** The plan's text in `screenStyle`, without its warnings. Empty if there is nothing to say. */
   readonly text: string;
+  /** The first lines of that text, which are repeated after a long plan. */
+  readonly verdict: readonly string[];
   /** The releases that the text lists, as `<namespace>/<release>`. */
   readonly releases: readonly string[];
   /** False if no node answered, so that a plan without changes proves nothing. */

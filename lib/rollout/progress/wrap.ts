@@ -54,6 +54,13 @@ export const wrapRows = (text: string) =>
     .flatMap((line) => wrap(line, 4))
     .join("\n");
 
+/**
+ * Whether a plan is so long that its first line may have left the screen at the question below it. The
+ * limit suits a terminal of 24 lines.
+ */
+export const isLongPlan = (lines: readonly string[]) =>
+  wrapRows(lines.join("\n")).split("\n").length > 18;
+
 /** Wraps a message, and leaves room for the label that Pulumi puts before it. */
 export function wrapMessage(label: "warning: " | "error: ", text: string): string {
   // With a placeholder, the label's colon cannot be mistaken for the start of a command.

@@ -136,6 +136,7 @@ test.each([
   const files = { [`state/.pulumi/locks/organization/${locked}/a.json`]: lock };
   const pulumi = `case $1 in
     whoami) echo '{ "url": "file://./state?metadata=skip" }';;
+    stack) echo {};;
     preview) echo the preview has started; exit 1;;
   esac`;
   const { stdout, stderr } = await cliProject(files, { pulumi }).run("up", "--stack", "home");

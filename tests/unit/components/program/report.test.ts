@@ -1,8 +1,8 @@
-/** What the end of a preview does if no node answers, and Pulumi's state is empty. */
+/** How a preview ends. */
 import * as pulumi from "@pulumi/pulumi";
 import { expect, test, vi } from "vitest";
 import { log, throwForPulumi } from "../../../../components/program/log.ts";
-import { reportPreview } from "../../../../components/program/report.ts";
+import { reportPlan, reportPreview } from "../../../../components/program/report.ts";
 import {
   findUserCommand,
   type ProcessInfo,
@@ -17,6 +17,7 @@ vi.mock("../../../../components/program/binding.ts");
 vi.mock("../../../../lib/operations/binding.ts");
 vi.mock("../../../../lib/clients/pulumi-process.ts");
 
+/** Ends a preview in which no node answers, and Pulumi's state is empty. */
 async function endPreview(
   subcommand: string,
   { createsMachines = false, expectsNoChanges = false },
@@ -50,4 +51,18 @@ test.each([
   await vi.waitFor(() => expect(reporter).toHaveBeenCalled());
   expect(String(vi.mocked(reporter).mock.calls[0])).toMatch(/No node answers.*192\.0\.2\.11/s);
   expect(reporter === log ? throwForPulumi : log).not.toHaveBeenCalled();
+});
+
+test.each([
+  ["a short plan is said once", 1, 1],
+  ["a long plan is repeated at its end", 20, 2],
+])("the verdict of %s", async (_, addresses, count) => {
+  vi.clearAllMocks();
+  await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "home", true);
+  const sim = await Simulation.running({ controlPlane: 1 });
+  const certSANs = Array.from({ length: addresses }, (_, index) => `${index}.example`);
+  sim.stack.patch({ machine: { certSANs } });
+  reportPlan(await sim.preview());
+  const messages = vi.mocked(log).mock.calls.map(([, text]) => text);
+  expect(messages.filter((text) => text.startsWith("No node reboots."))).toHaveLength(count);
 });
