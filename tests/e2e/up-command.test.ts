@@ -171,7 +171,7 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
 
   await step("a pipe gets the plan, the log's lines and the summary", async () => {
     const text = await lab.run("phoebe", "up", "--yes");
-    expect(text).toMatch(/^No node reboots\. Erases \/dev\/sda on up-c1\./);
+    expect(text).toMatch(/^No node reboots\. Erases \/dev\/sda \(.+\) on up-c1\./);
     expect(text).toMatch(/^installing Talos on up-c1.*^Summary: 1 of 1 node and 1 of 1 release/ms);
     expect(text).not.toMatch(/command:local|phoebe:index|pulumi up/);
     await lab.expectEmptyPreview();

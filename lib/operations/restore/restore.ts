@@ -24,8 +24,9 @@ import {
   sortByHostname,
 } from "../../rollout/model/declared.ts";
 import { applyOverrides, prevents, refusedStopOf } from "../../rollout/model/finding.ts";
-import { waitFor } from "../../rollout/model/wait.ts";
+import { orUnknown, waitFor } from "../../rollout/model/wait.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
+import { describeInstallDisk, readInstallDisks } from "../../rollout/observe/install-disk.ts";
 import { observe } from "../../rollout/observe/observe.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
 import type { Remedy } from "../../rollout/stop/remedy.ts";
@@ -326,14 +327,20 @@ async function describeWipes(
   restore: Restore,
   members: readonly PlannedMember[],
 ): Promise<WipePlan> {
+  const readDisk = async ({ machineConfig, installDisk }: NodeSpec, address: string) =>
+    describeInstallDisk(
+      installDisk,
+      await orUnknown(readInstallDisks(context, address, machineConfig, installDisk)),
+    );
+  const describe = async ({ node, machine, address, partitions }: PlannedMember) => ({
+    hostname: node.hostname,
+    address,
+    role: node.role,
+    partitions,
+    installDisk: machine ? undefined : await readDisk(node, address),
+  });
   return {
-    nodes: members.map(({ node, machine, address, partitions }) => ({
-      hostname: node.hostname,
-      address,
-      role: node.role,
-      partitions,
-      installDisk: machine ? undefined : node.installDisk,
-    })),
+    nodes: await Promise.all(members.map(describe)),
     losses: await listLosses(context, wipesOf(context, members)),
     warnings: [
       ...findWarnings(restore, members),

@@ -16,9 +16,9 @@ import { findMachine } from "../observe/observe.ts";
 import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
 import { seemsBlocked } from "../plan/blocked-port.ts";
 import { adviseOnLockOut } from "../plan/lost-data.ts";
-import { bringBack, correctAddress } from "../stop/catalog.ts";
+import { adviseOnOtherAddress, bringBack } from "../stop/catalog.ts";
 import { factsOf } from "../stop/error.ts";
-import { type Remedy, repair } from "../stop/remedy.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import { remediesOf, type Stop, type StopNode } from "../stop/stop.ts";
 
 /** A node that does not answer at its declared address. */
@@ -68,10 +68,7 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
     ),
     remedies: [
       ...(off.length > 0 ? bringBack(off) : []),
-      ...absent.flatMap(({ node, answersAt, movedTo, hasStaticAddress }) => {
-        if (movedTo) return correctAddress(node.hostname, movedTo, hasStaticAddress);
-        return answersAt ? checkRoute(node) : [];
-      }),
+      ...absent.flatMap((each) => (each.answersAt ? adviseOnOtherAddress(each.node, each) : [])),
     ],
   };
 }
@@ -128,9 +125,6 @@ export async function withAbsentNodes(
     remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? []), ...lockOuts],
   };
 }
-
-const checkRoute = ({ hostname, address }: NodeRef) =>
-  repair(`Check that ${hostname} has the address ${address}, and this computer's route to it.`);
 
 const isAmong = (nodes: readonly StopNode[], { hostname }: StopNode) =>
   nodes.some((node) => node.hostname === hostname);

@@ -46,6 +46,7 @@ export type Action = {
 } /** Sends a machine in maintenance mode its first config, which erases `disk`. */ & (
   | {
       readonly type: "install";
+      /** For display: the device with its size and model if it is known, or else `installDisk`. */
       readonly disk: string;
       readonly reinstall: boolean;
       /** The IDs of the data on the disk that the user allows to be erased. */

@@ -62,6 +62,19 @@ export async function readInstallDisks(
   };
 }
 
+/** Describes a disk, as in `/dev/sda (500 GB, Samsung SSD 870)`. */
+export function describeDevice({ dev_path, pretty_size, model }: Disk): string {
+  const details = [pretty_size, model].filter(Boolean).join(", ");
+  return details ? `${dev_path} (${details})` : dev_path;
+}
+
+/** Describes the disk that Talos will be on. Returns `installDisk` if that disk is not known. */
+export function describeInstallDisk(installDisk: string, disks: InstallDisks | undefined): string {
+  const path = disks?.talosOn ?? disks?.selected?.[0];
+  const disk = disks?.all.find(({ dev_path }) => dev_path === path);
+  return disk ? describeDevice(disk) : installDisk;
+}
+
 const selectorOf = (installDisk: string): DiskSelector =>
   installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk;
 

@@ -7,7 +7,7 @@ import { readAll } from "../../machine-config/read.ts";
 import { shellWord } from "../../util/command-line.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
-import type { InstallDisks } from "../observe/install-disk.ts";
+import { describeDevice, type InstallDisks } from "../observe/install-disk.ts";
 import { command, edit } from "../stop/remedy.ts";
 
 /** The command that empties a disk, such as `sda`, of a machine in maintenance mode. */
@@ -104,10 +104,5 @@ export function mayAddDisks({ machineConfig }: NodeSpec): boolean {
 
 const isWritable = ({ readonly, cdrom }: Disk) => !readonly && !cdrom;
 
-function list(disks: readonly Disk[]): string {
-  const described = disks.filter(isWritable).map(({ dev_path, pretty_size, model }) => {
-    const details = [pretty_size, model].filter(Boolean).join(", ");
-    return details ? `${dev_path} (${details})` : dev_path;
-  });
-  return described.join(", ") || "no writable disk";
-}
+const list = (disks: readonly Disk[]) =>
+  disks.filter(isWritable).map(describeDevice).join(", ") || "no writable disk";

@@ -391,6 +391,27 @@ describe("a node with a static address that answers at another one", () => {
     await converge(sim);
   });
 
+  test.each([
+    ["has lost its address", [], "edit machineconfig"],
+    ["still has its address", ["192.0.2.21/24"], "this computer's route"],
+  ])("is not suspected of being off if it %s", async (_, otherAddresses, advice) => {
+    const { sim } = await afterMove();
+    Object.assign(sim.machine("w1"), { otherAddresses });
+    const { status } = await look(sim);
+    expect(status).toContain(advice);
+    expect(status).not.toContain("power");
+  });
+
+  test("is not suspected of being off if the files move it", async () => {
+    const sim = await smallCluster();
+    const interfaces = [{ interface: "eth0", addresses: [`${other}/24`] }];
+    sim.stack.patch({ machine: { network: { interfaces } } }, "w1");
+    sim.stack.node("w1").address = other;
+    const { status } = await look(sim);
+    expect(status).toContain("[node-move]");
+    expect(status).not.toContain("power");
+  });
+
   test.each(["v1.14.1", "v1.14.2"])(
     "is not erased if only the route is down (Talos %s)",
     async (version) => {

@@ -361,9 +361,13 @@ class FakeTalosQueries implements TalosQueries {
 
   blockDevices(address: string, state: "configured" | "maintenance") {
     return this.#queryIn(state, "blockDevices", address, ({ systemDisk }) =>
-      [...new Set([systemDisk, "sda", "sdb"])]
-        .sort()
-        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata", size: 64 * 2 ** 30 })),
+      [...new Set([systemDisk, "sda", "sdb"])].sort().map((name) => ({
+        dev_path: `/dev/${name}`,
+        transport: "sata",
+        size: 64 * 2 ** 30,
+        pretty_size: "69 GB",
+        model: "QEMU HARDDISK",
+      })),
     );
   }
 

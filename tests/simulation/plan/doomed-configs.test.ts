@@ -64,7 +64,7 @@ describe("the install disk", () => {
     [
       "a missing disk",
       [install({ disk: "/dev/sdz" })],
-      /^refused \[install-disk].*no disk.*\/dev\/sda, \/dev\/sdb/,
+      /^refused \[install-disk].*no disk.*\/dev\/sda \(.+\), \/dev\/sdb/,
     ],
     [
       "a missing disk that the config may create",
