@@ -73,6 +73,8 @@ export interface Warning {
   readonly text: string;
   /** The node or release that the text is about. The summary joins those that have the same text. */
   readonly about?: string;
+  /** Set if the text only repeats what the user has asked for. The summary shows it as a note. */
+  readonly isRequested?: true;
 }
 
 /** Something that has happened to a node, a release or the whole cluster. */
@@ -119,7 +121,7 @@ interface Reporting {
  */
 export function warn(
   context: Pick<Reporting, "report"> & { log(line: string): void },
-  { text, about }: Warning,
+  { text, about }: Omit<Warning, "isRequested">,
   logged = text,
 ): void {
   context.log(`warning: ${about ? `${about}: ` : ""}${logged}`);

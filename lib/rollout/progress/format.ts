@@ -172,7 +172,10 @@ export function formatSummary(
 export function formatWarnings({ warnings = [] }: RunProgress, style: Style): string[] {
   return [...Map.groupBy(warnings, ({ text }) => oneLine(text))].map(([text, alike]) => {
     const names = [...new Set(alike.flatMap(({ about }) => about ?? []))].sort();
-    return `${style.warning("Warning:")} ${names.length > 0 ? `${names.join(", ")}: ` : ""}${text}`;
+    const line = `${names.length > 0 ? `${names.join(", ")}: ` : ""}${text}`;
+    return alike.every(({ isRequested }) => isRequested)
+      ? style.faint(`Note: ${line}`)
+      : `${style.warning("Warning:")} ${line}`;
   });
 }
 
@@ -182,7 +185,7 @@ export const cordonedIn = ({ nodes }: RunProgress) =>
 
 /** What happened to each node, and to each changed release, in a run that has ended. */
 export function formatTable(run: RunProgress, now: number, style: Style): string[] {
-  const { nodes, releases = [], cluster } = run;
+  const { releases = [], cluster } = run;
   const rowOf = (
     name: string,
     progress: Progress,
@@ -193,7 +196,7 @@ export function formatTable(run: RunProgress, now: number, style: Style): string
     const outcome = formatOutcome(progress);
     return [`  ${name}`, style[outcomeRoles[outcome]](outcome), duration, formatDetails(progress)];
   };
-  const rows = groupAlike(nodes).map((group) => {
+  const rows = groupAlike(withHaltAtItsCause(run.nodes)).map((group) => {
     const first = group[0] as RunProgress["nodes"][number];
     if (group.length === 1) return rowOf(first.hostname, first);
     return rowOf(`${first.hostname} and ${group.length - 1} more`, first, false);
@@ -207,6 +210,24 @@ export function formatTable(run: RunProgress, now: number, style: Style): string
     style.strong(stateOf(run) === "finished" ? style.good(headline) : headline),
     ...alignColumns(rows),
   ];
+}
+
+/**
+ * Books the wait before a halt on the node that has become unhealthy, as the live rows do. The step
+ * that has waited is the next node's, and has not begun its own work.
+ */
+function withHaltAtItsCause(nodes: RunProgress["nodes"]): RunProgress["nodes"] {
+  const damaged = nodes.filter(({ isDamaged }) => isDamaged);
+  const cause = damaged.findLast(({ changes }) => changes.length > 0) ?? damaged[0];
+  if (!cause) return nodes;
+  const waiting = nodes.filter((node) => isUntouched(node) && !node.isDamaged);
+  // The workers of a batch wait at the same time.
+  const waited = Math.max(0, ...waiting.map(({ seconds }) => seconds));
+  return nodes.map((node) => {
+    if (node === cause) return { ...node, seconds: node.seconds + waited };
+    if (!waiting.includes(node)) return node;
+    return { ...node, outcome: "pending", seconds: 0, failedIn: undefined };
+  });
 }
 
 function formatHeadline(run: RunProgress, duration: string): string {

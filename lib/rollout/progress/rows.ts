@@ -131,7 +131,7 @@ function statusOf(part: Part): Status {
   if (isDamaged || outcome !== "pending")
     return [outcomeRoles[formatOutcome(part)], formatOutcome(part)];
   if (installingSince !== undefined) return ["busy", "joining"];
-  return ["faint", changes.length > 0 ? "in progress" : "pending"];
+  return ["faint", changes.length > 0 || part.hasNewComponents ? "in progress" : "pending"];
 }
 
 function explainWait(part: Progress, now: number): string[] {

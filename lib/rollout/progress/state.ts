@@ -35,6 +35,8 @@ export interface Progress {
   readonly isExpected?: boolean;
   /** Whether the node got the declared Talos before this run, which only completes the upgrade. */
   readonly wasUpgraded?: boolean;
+  /** Whether the cluster's Kubernetes upgrade has reached the node, before the node's own step. */
+  readonly hasNewComponents?: boolean;
   /** The time spent in phases that have ended. */
   readonly seconds: number;
   /** When the work on a new node began. It installs and joins between steps, outside any phase. */
@@ -115,12 +117,15 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
       : nameIn(event) === nameIn(subject);
   const update = <T extends Progress>(each: T) =>
     isAffected(each) ? applyToProgress(each, event) : each;
+  const upgraded = event.type === "component" && event.component.hostname;
   return {
     ...run,
     latestLine: undefined,
     isTentative: run.isTentative && !startsWork(event),
     cluster: nameIn(event) === undefined ? applyToProgress(run.cluster, event) : run.cluster,
-    nodes: run.nodes.map(update),
+    nodes: run.nodes.map((node) =>
+      node.hostname === upgraded ? { ...node, hasNewComponents: true } : update(node),
+    ),
     releases: run.releases?.map(update),
   };
 }

@@ -89,7 +89,7 @@ test("a halt blames the damaged node, and not the one at which it stopped", asyn
     machine.image.talosVersion === "v1.14.2";
   sim.wait(60);
   expect((await recordUp(sim)).summary).toMatch(
-    /0 of 3 nodes done.*\n +c1 +unhealthy .*v1.14.2.*\n +w1 +not started .*\n +w2 +not started/,
+    /0 of 3 nodes done.*\n +c1 +unhealthy .*v1.14.2.*\n +w1 +not started\n +w2 +not started/,
   );
 });
 

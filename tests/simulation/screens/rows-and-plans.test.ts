@@ -62,6 +62,12 @@ describe("the live rows", () => {
     );
   });
 
+  test("do not call a node pending again once a Kubernetes upgrade has reached it", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expect((await recordRows(sim)).join("\n")).not.toMatch(/c3 +upgrading.*c3 +pending/s);
+  });
+
   test("of a large cluster fit on the screen", async () => {
     const screens = await recordRows(await beforeUpgrade(11));
     expect(Math.max(...screens.map((rows) => rows.split("\n").length))).toBeLessThan(8);
@@ -148,4 +154,24 @@ describe("the summary of an adoption", () => {
     sim.stack.talosVersion = "v1.14.2";
     expect((await recordUp(sim)).summary).not.toMatch(/adopted|No machine/);
   });
+});
+
+test("the summary of a halt books the wait on the node that has caused it", async () => {
+  const { summary } = await recordUp(await beforeHalt());
+  const [total, own] = summary.matchAll(/(\d+)m\d\ds/g);
+  expect(own?.[1]).toBe(total?.[1]);
+  expect(summary).toMatch(/c1 +unhealthy .*\n +c2 +not started\n/);
+});
+
+test("checks outside PHOEBE_PROBE_SUBNET get one note in the summary, and no warning", async () => {
+  const { summary, log } = await recordUp(await beforeUpgrade(), [], plainStyle, "192.0.2.0/24");
+  expect([...log, summary].join("\n").match(/.*PHOEBE_PROBE_SUBNET/g)).toEqual([
+    expect.stringMatching(/^Note: addresses outside 192.0.2.0\/24 were not checked/),
+  ]);
+});
+
+test("the plan names the device that it erases, with its size and model", async () => {
+  const sim = new Simulation({ controlPlane: 1 });
+  const [verdict] = formatPlan(await sim.preview());
+  expect(verdict).toContain("Erases /dev/sda (69 GB, QEMU HARDDISK) on c1.");
 });

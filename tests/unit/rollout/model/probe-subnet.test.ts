@@ -12,11 +12,9 @@ test.each([
   ["2001:db8::8", false],
   ["127.example", false],
 ])("a lab may probe %s: %s", (host, isAllowed) => {
-  const log = vi.fn();
-  expect(mayProbe({ overrides: readOverrides(labEnvironment), log, report: vi.fn() }, host)).toBe(
-    isAllowed,
-  );
-  expect(log).toHaveBeenCalledTimes(isAllowed ? 0 : 1);
+  const report = vi.fn();
+  expect(mayProbe({ overrides: readOverrides(labEnvironment), report }, host)).toBe(isAllowed);
+  expect(report).toHaveBeenCalledTimes(isAllowed ? 0 : 1);
 });
 
 test.each(["lan", "127.0.0.0/99"])("refuses PHOEBE_PROBE_SUBNET=%s", (value) => {
