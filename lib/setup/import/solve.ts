@@ -1,6 +1,17 @@
 /**
- * Finds the patches that reproduce the imported configs: first the repository's own files, and then
- * generated ones for the rest.
+ * Finds the patches that reproduce the imported configs. It reuses the repository's own patch files
+ * where it can, either in place or as copies, and generates patches for the rest.
+ *
+ * Only talosctl knows how patches merge, so the search renders each guess and compares the result.
+ * It has four levels, each of which calls the next:
+ *
+ * 1. `findPatches` tries to leave the owner's patches in place, and otherwise copies them.
+ * 2. `reuseFiles` chooses the files to reuse, and chooses again without any that turn out not to
+ *    fit.
+ * 3. `generateRest` generates the remaining patches, and shares fewer settings between nodes until
+ *    a node that is added later would get a valid config too.
+ * 4. `correctUntilEqual` renders the patches, and rewrites the generated ones until nothing
+ *    differs.
  */
 import { refusedPatchesOf } from "../../config/machines/patch-error.ts";
 import {
@@ -66,6 +77,7 @@ export interface PatchInputs {
 export interface Solution {
   /** All patches, including the reused ones. */
   readonly patches: readonly ParsedPatch[];
+  /** The patches that come from the repository's own files. */
   readonly reused: readonly ReusedPatch[];
   readonly groups: Groups;
   /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
@@ -76,16 +88,51 @@ export interface Solution {
   readonly problems: readonly Problem[];
 }
 
-/**
- * The limit on attempts to find patches that reproduce the configs. Most imports need two. Each
- * time that the solver falls back to writing a value's parent, it needs up to three more.
- */
-const maxRounds = 12;
+/** What all levels of the search have in common. */
+interface Search extends PatchInputs {
+  /** For each node, the config that it gets without patches, and the config that it should get. */
+  readonly nodes: readonly ComparedNode[];
+  /** The files whose path, or whose entry in `talconfig.yaml`, says which nodes they are for. */
+  readonly scoped: readonly ScopedPatch[];
+  readonly createSolver: (nodes: readonly ComparedNode[]) => PatchSolver;
+}
 
-/** @throws {UserError} If the configs cannot be expressed as patches. */
+/** The path of the file or directory that keeps the owner's patches from staying in place. */
+interface Obstacle {
+  readonly obstacle: string;
+}
+
+/** The reused patches with which the configs cannot be reproduced. */
+interface Misfit {
+  readonly unsuitable: readonly ReusedPatch[];
+}
+
+/**
+ * Returns the patches of an imported stack.
+ *
+ * @throws {UserError} If the configs cannot be expressed as patches.
+ */
 export async function findPatches(inputs: PatchInputs): Promise<Solution> {
-  const { cluster, source, repositoryFiles, ownPatches } = inputs;
+  const { ownPatches } = inputs;
+  const search = await prepareSearch(inputs);
+  if (!ownPatches) return copyPatches(search);
+
+  const result = await keepPatchesInPlace(search, ownPatches);
+  if (!("obstacle" in result)) return result;
+  const solution = await copyPatches(search);
+  const detail =
+    `was copied, so edit the copies from now on. As it is, ${result.obstacle} does not fit the ` +
+    `stack: see ${docLink("guides/import-a-cluster.md#your-patches-and-their-comments")}`;
+  return {
+    ...solution,
+    problems: [...solution.problems, { path: `${ownPatches.directory}/`, detail }],
+  };
+}
+
+async function prepareSearch(inputs: PatchInputs): Promise<Search> {
+  const { cluster, source, repositoryFiles } = inputs;
   const nodes = await compareNodes(inputs);
+  // Even in a cluster without workers, the patches for all nodes have to suit a worker.
   const futureWorker = nodes.some(({ role }) => role === "worker")
     ? undefined
     : await renderBase(
@@ -97,37 +144,20 @@ export async function findPatches(inputs: PatchInputs): Promise<Solution> {
   const hostnames = nodes.map(({ hostname }) => hostname);
   const scoped = withScopesOfPaths(inputs.listed ?? [], repositoryFiles, hostnames);
   const scopes = scopesOf(scoped);
-  const solverFor = (compared: readonly ComparedNode[]) =>
+  const createSolver = (compared: readonly ComparedNode[]) =>
     new PatchSolver(compared, futureWorker, scopes);
-  const search = { ...inputs, nodes, scoped, solverFor };
-  // Only a patch that stays in place can be an obstacle.
-  const solveWithCopies = () =>
-    solveAround(search, { patches: [], groups: new Map() }) as Promise<Solution>;
-  if (!ownPatches) return solveWithCopies();
-
-  const result = await solveInPlace(search, ownPatches);
-  if (!("obstacle" in result)) return result;
-  const solution = await solveWithCopies();
-  const detail =
-    `was copied, so edit the copies from now on. As it is, ${result.obstacle} does not fit the ` +
-    `stack: see ${docLink("guides/import-a-cluster.md#your-patches-and-their-comments")}`;
-  return {
-    ...solution,
-    problems: [...solution.problems, { path: `${ownPatches.directory}/`, detail }],
-  };
+  return { ...inputs, nodes, scoped, createSolver };
 }
 
-/** What all attempts have in common. */
-interface Search extends PatchInputs {
-  readonly nodes: readonly ComparedNode[];
-  readonly scoped: readonly ScopedPatch[];
-  readonly solverFor: (nodes: readonly ComparedNode[]) => PatchSolver;
-}
+/** Searches with no patch in place. Only such a patch can be an obstacle, so there is none. */
+const copyPatches = (search: Search) =>
+  reuseFiles(search, { patches: [], groups: new Map() }) as Promise<Solution>;
 
-/** A solution, or else the path of what keeps the owner's patches from staying where they are. */
-type Attempt = Solution | { obstacle: string };
-
-async function solveInPlace(search: Search, { directory, files }: OwnPatches): Promise<Attempt> {
+/** Searches with all of the owner's patches in place. Only an exact result counts as a solution. */
+async function keepPatchesInPlace(
+  search: Search,
+  { directory, files }: OwnPatches,
+): Promise<Solution | Obstacle> {
   const referenceOf = (value: string) =>
     search.extractor.findReference(search.plaintexts?.get(withoutValsSyntax(value)) ?? value);
   const texts = new Map(files.map((path) => [path, search.repositoryFiles.get(path)]));
@@ -135,84 +165,149 @@ async function solveInPlace(search: Search, { directory, files }: OwnPatches): P
   if ("obstacle" in inPlace) return inPlace;
 
   const repositoryFiles = new Map([...search.repositoryFiles].filter(([path]) => !texts.has(path)));
-  const result = await solveAround({ ...search, repositoryFiles }, inPlace);
+  const result = await reuseFiles({ ...search, repositoryFiles }, inPlace);
   if ("obstacle" in result) return result;
   return result.differences.size > 0
     ? { obstacle: `${directory}/` }
     : { ...result, inPlace: directory };
 }
 
-/** Adds copied and generated patches to those that stay in place. */
-async function solveAround(search: Search, inPlace: Choice): Promise<Attempt> {
+/**
+ * Adds copies of the repository's files, and generated patches, to the patches that stay in place.
+ * A copy that does not fit is dropped. A patch in place cannot be dropped, and is returned as an
+ * obstacle.
+ */
+async function reuseFiles(search: Search, inPlace: Choice): Promise<Solution | Obstacle> {
   const { nodes, scoped, groups: existing } = search;
-  const files = new Map(search.repositoryFiles);
-  // This ends, because each further round has fewer files to choose from.
+  const candidates = new Map(search.repositoryFiles);
+  // This ends, because each further round has fewer candidates.
   for (;;) {
-    const chosen = choosePatches(files, nodes, search.solverFor(nodes), {
-      existing,
-      scoped,
-      inPlace,
-    });
-    const attempt = await solveWith(search, chosen, inPlace).catch((error) => {
-      if (!(error instanceof UserError) || chosen.patches.length === 0) throw error;
-      const refused = refusedPatchesOf(error);
-      const named = chosen.patches.filter(({ file }) => refused.includes(file));
-      return { unsuitable: named.length > 0 ? named : chosen.patches };
-    });
-    if (!("unsuitable" in attempt)) return attempt;
-    const sources = attempt.unsuitable.map(({ source }) => source);
-    if (!sources.some((source) => files.has(source))) return { obstacle: sources.join(" or ") };
-    for (const source of sources) files.delete(source);
+    const known = { existing, scoped, inPlace };
+    const chosen = choosePatches(candidates, nodes, search.createSolver(nodes), known);
+    const result = await generateRest(search, chosen, inPlace).catch((error) =>
+      blamePatches(error, chosen.patches),
+    );
+    if (!("unsuitable" in result)) return result;
+    const paths = result.unsuitable.map(({ source }) => source);
+    if (!paths.some((path) => candidates.has(path))) return { obstacle: paths.join(" or ") };
+    for (const path of paths) candidates.delete(path);
   }
 }
 
-/** Returns a solution that has these reused patches, or else the patches that are in its way. */
-async function solveWith(
-  inputs: Search,
-  { patches: reused, groups: ofReused }: Choice,
+/**
+ * Blames a failed rendering on the reused patches that its error names, or else on all of them.
+ *
+ * @throws The error itself, if it is unexpected or no patch was reused.
+ */
+function blamePatches(error: unknown, reused: readonly ReusedPatch[]): Misfit {
+  if (!(error instanceof UserError) || reused.length === 0) throw error;
+  const refused = refusedPatchesOf(error);
+  const named = reused.filter(({ file }) => refused.includes(file));
+  return { unsuitable: named.length > 0 ? named : reused };
+}
+
+/**
+ * Generates the patches for whatever the chosen ones do not set.
+ *
+ * @param chosen - All patches to reuse, including those of `inPlace`.
+ */
+async function generateRest(
+  search: Search,
+  chosen: Choice,
   inPlace: Choice,
-): Promise<Solution | { unsuitable: readonly ReusedPatch[] }> {
-  const patched: ComparedNode[] = [];
-  for (const [index, node] of withGroups(inputs.cluster, ofReused).nodes.entries()) {
-    const { forms } = inputs.source.nodes[index] as SourceNode;
-    const compared = inputs.nodes[index] as ComparedNode;
-    const patches = patchesFor(node, reused);
-    const base =
-      patches.length > 0 ? await renderBase(inputs, node, forms, patches) : compared.base;
-    patched.push({ ...compared, base });
-  }
-  const solver = inputs.solverFor(patched);
+): Promise<Solution | Misfit> {
+  const reused = chosen.patches;
+  const solver = search.createSolver(await applyToBases(search, chosen));
   const groups = new Map([
-    ...ofReused,
-    ...solver.findGroups(new Map([...inputs.groups, ...ofReused])),
+    ...chosen.groups,
+    ...solver.findGroups(new Map([...search.groups, ...chosen.groups])),
   ]);
-  const cluster = withGroups(inputs.cluster, groups);
+  const cluster = withGroups(search.cluster, groups);
+  // The solver's layers, which are the generated patches, change with each of its corrections.
   const currentPatches = () => [
     ...reused,
     ...patchFiles(solver.layers(), cluster, reused).map(parsePatch),
   ];
-  const isUnsuitable = (patch: ReusedPatch) => {
-    const undone = patch.hostnames.filter((hostname) => solver.contradicts([hostname], patch.byId));
-    // A patch can stay in place even if some of its nodes override it.
-    return (
-      undone.length > 0 &&
-      (!inPlace.patches.includes(patch) || undone.length === patch.hostnames.length)
-    );
-  };
+  const secrets = { bundle: search.source.bundle, values: search.extractor.values };
 
   // This ends, because each further round has one section fewer to share.
   for (;;) {
-    // Of two files that set the same value, only the less preferred one may be at fault.
-    const findUnsuitable = () => reused.findLast(isUnsuitable);
-    const differences = findUnsuitable()
-      ? undefined
-      : await solve({ ...inputs, cluster }, solver, currentPatches);
-    const unsuitable = findUnsuitable();
-    if (unsuitable || !differences) return { unsuitable: unsuitable ? [unsuitable] : reused };
+    const undoneBefore = findUndonePatch(solver, reused, inPlace);
+    if (undoneBefore) return { unsuitable: [undoneBefore] };
+    const differences = await correctUntilEqual({ ...search, cluster }, solver, currentPatches);
+    const undoneByCorrection = findUndonePatch(solver, reused, inPlace);
+    if (undoneByCorrection) return { unsuitable: [undoneByCorrection] };
 
-    const secrets = { bundle: inputs.source.bundle, values: inputs.extractor.values };
     const { hasChanged, problems } = await suitNewNodes(cluster, solver, currentPatches, secrets);
     if (!hasChanged) return { patches: currentPatches(), reused, groups, differences, problems };
+  }
+}
+
+/**
+ * Returns the nodes with the chosen patches in their `base`, so that the solver sees only the rest.
+ */
+async function applyToBases(search: Search, chosen: Choice): Promise<ComparedNode[]> {
+  const patched: ComparedNode[] = [];
+  for (const [index, node] of withGroups(search.cluster, chosen.groups).nodes.entries()) {
+    const { forms } = search.source.nodes[index] as SourceNode;
+    const compared = search.nodes[index] as ComparedNode;
+    const patches = patchesFor(node, chosen.patches);
+    const base =
+      patches.length > 0 ? await renderBase(search, node, forms, patches) : compared.base;
+    patched.push({ ...compared, base });
+  }
+  return patched;
+}
+
+/**
+ * Finds a reused patch that the generated ones have to undo. It returns only the last, because of
+ * two files that set the same value, only the less preferred one may be at fault.
+ */
+function findUndonePatch(solver: PatchSolver, reused: readonly ReusedPatch[], inPlace: Choice) {
+  return reused.findLast((patch) => {
+    const undone = patch.hostnames.filter((hostname) => solver.contradicts([hostname], patch.byId));
+    if (undone.length === 0) return false;
+    // A patch can stay in place even if some of its nodes override it.
+    return !inPlace.patches.includes(patch) || undone.length === patch.hostnames.length;
+  });
+}
+
+/**
+ * The limit on attempts to find patches that reproduce the configs. Most imports need two. Each
+ * time that the solver falls back to writing a value's parent, it needs up to three more.
+ */
+const maxRounds = 12;
+
+/**
+ * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
+ * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
+ *
+ * @returns The differences that remain after `maxRounds`, if any.
+ * @throws {UserError} If talosctl refuses the patches, and the solver has nothing broader to try.
+ */
+async function correctUntilEqual(
+  { cluster, images }: PatchInputs,
+  solver: PatchSolver,
+  currentPatches: () => ParsedPatch[],
+): Promise<Solution["differences"]> {
+  for (let round = 1; ; round++) {
+    const patches = currentPatches();
+    const rendered = await renderNodes(cluster, (node) => {
+      const layered = patchesFor(node, patches);
+      return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
+    }).catch((error) => {
+      if (!(error instanceof UserError)) throw error;
+      if (solver.escalateRefused(error.message)) return undefined;
+      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`, {
+        cause: error,
+      });
+    });
+    if (!rendered) continue;
+
+    const remaining = solver.differences(rendered);
+    if (remaining.size === 0 || round >= maxRounds)
+      return new Map([...remaining].map(([name, paths]) => [name, paths.map(toDottedPath)]));
+    solver.escalate(remaining);
   }
 }
 
@@ -245,6 +340,7 @@ async function renderBase(
   return rendered.get(node.hostname) as Documents;
 }
 
+/** Pairs each node's config without patches (`base`) with its imported config (`wanted`). */
 async function compareNodes(inputs: PatchInputs): Promise<ComparedNode[]> {
   const { cluster, images, extractor } = inputs;
   const compared: ComparedNode[] = [];
@@ -277,36 +373,4 @@ function withInstaller(documents: Documents, image: string | undefined): Documen
     .flatMap((form) => documentsWith(form, { installerImage: image }));
   const merged = mergeDocuments([...documents.values(), ...overrides] as object[]);
   return new Map(merged.map((document) => [documentId(document), document]));
-}
-
-/**
- * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
- * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
- *
- * @returns The differences that remain.
- */
-async function solve(
-  { cluster, images }: PatchInputs,
-  solver: PatchSolver,
-  currentPatches: () => ParsedPatch[],
-): Promise<Solution["differences"]> {
-  for (let round = 1; ; round++) {
-    const patches = currentPatches();
-    const rendered = await renderNodes(cluster, (node) => {
-      const layered = patchesFor(node, patches);
-      return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
-    }).catch((error) => {
-      if (!(error instanceof UserError)) throw error;
-      if (solver.escalateRefused(error.message)) return undefined;
-      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`, {
-        cause: error,
-      });
-    });
-    if (!rendered) continue;
-
-    const remaining = solver.differences(rendered);
-    if (remaining.size === 0 || round >= maxRounds)
-      return new Map([...remaining].map(([name, paths]) => [name, paths.map(toDottedPath)]));
-    solver.escalate(remaining);
-  }
 }
