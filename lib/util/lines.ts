@@ -16,13 +16,14 @@ const flatten = (text: string) => text.replace(formatting, " ").replace(/\s+/g, 
 export const oneLine = (text: string) => flatten(text).trim();
 
 /**
- * Applies `oneLine` to each string and key of parsed JSON that has a line break or a color.
- * Of a container's termination message, which is often the end of its log, the last line is kept.
+ * Removes the line breaks and colors from the strings and keys of parsed JSON. A string that has
+ * neither stays as it is. Any other is joined into one line, except a container's termination
+ * message. That message is often the end of a log, so only its last line is kept.
  *
  * @param data - It is modified in place, and returned.
  * @param keptField - The name of a field that holds a document, which stays as it is.
  */
-export function removeLineBreaks<T>(data: T, keptField?: string): T {
+export function flattenStrings<T>(data: T, keptField?: string): T {
   const root = { data };
   // A queue instead of recursion, because a tenant can nest an object deeper than the call stack.
   const queue: [name: string, object: object][] = [["", root]];

@@ -4,7 +4,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { hostPort, normalizeAddress } from "../../util/address.ts";
 import { ApiError, ClientError } from "../../util/errors.ts";
-import { oneLine, removeLineBreaks } from "../../util/lines.ts";
+import { flattenStrings, oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
 import { argv } from "../arguments.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.ts";
@@ -110,7 +110,7 @@ export class Kubernetes implements KubernetesClient {
       throw new ApiError(status, reasonIn(content), invalidFieldsIn(content), url);
     const answer = content.startsWith("{") ? parseJson(content) : content;
     if (answer === undefined) throw this.#unavailable(`${path} answers with invalid JSON`);
-    return (options.verbatim ? answer : removeLineBreaks(answer)) as T;
+    return (options.verbatim ? answer : flattenStrings(answer)) as T;
   }
 
   get<T>(path: string, timeoutMs?: number): Promise<T> {

@@ -13,7 +13,7 @@ import { TimeService } from "../../../sdks/talos-api/time/time_pb.js";
 import { State } from "../../../sdks/talos-api/v1alpha1/state_pb.js";
 import { hostOf } from "../../util/address.ts";
 import { ClientError } from "../../util/errors.ts";
-import { removeLineBreaks } from "../../util/lines.ts";
+import { flattenStrings } from "../../util/lines.ts";
 import { type Credentials, readKubeconfig } from "../credentials.ts";
 import type { EtcdMember, EtcdStatus, FileEntry, Service } from "./api.ts";
 import { maxAnswerBytes } from "./connection.ts";
@@ -62,7 +62,7 @@ export class TalosMethods {
       const time = created && timestampDate(created).toJSON()?.replace(/\.\d+/, "");
       const spec = decodeSpec(address, name, resource?.spec?.yamlSpec ?? "");
       const documentField = name === "extensions" ? "extraInfo" : undefined;
-      return removeLineBreaks({ metadata: { id, created: time }, spec }, documentField);
+      return flattenStrings({ metadata: { id, created: time }, spec }, documentField);
     });
   }
 
@@ -188,13 +188,13 @@ const formatEtcdId = (id: bigint) => id.toString(16).padStart(16, "0");
 
 /** Unwraps the answer to a unary call, which has one message for each node that was asked. */
 const messageIn = <T>([response]: { messages: T[] }[]) =>
-  removeLineBreaks(required(response?.messages[0], "answer"));
+  flattenStrings(required(response?.messages[0], "answer"));
 
 const bytesIn = (chunks: Data[]) => Buffer.concat(chunks.map(({ bytes }) => bytes));
 
 /** Checks a listing, because Talos reports an unreadable file inside a successful answer. */
 function filesIn<T extends { name: string; error: string }>(answers: T[]): T[] {
-  const files = removeLineBreaks(answers);
+  const files = flattenStrings(answers);
   const { name, error } = files.find((file) => file.error) ?? required(files[0], "files");
   if (error) throw new ClientError("unavailable", `error reading file ${name}: ${error}`);
   return files;

@@ -3,7 +3,7 @@ import { vi } from "vitest";
 import type { Release } from "../../../lib/config/apps/types.ts";
 import type { AppsApi } from "../../../lib/releases/api.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
-import { removeLineBreaks } from "../../../lib/util/lines.ts";
+import { flattenStrings } from "../../../lib/util/lines.ts";
 
 /** A declared Helm release named `system/app`. By default, Pulumi manages it. */
 export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
@@ -98,7 +98,7 @@ export function fakeClients(
         },
     ),
     find: vi.fn(async (path: string, options?: { verbatim?: boolean }) =>
-      options?.verbatim ? paths[path] : removeLineBreaks(structuredClone(paths[path])),
+      options?.verbatim ? paths[path] : flattenStrings(structuredClone(paths[path])),
     ),
     request: vi.fn().mockResolvedValue({}),
   };

@@ -10,7 +10,7 @@ import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.
 import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
 import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
 import { proposeHealthChecks } from "../../../../lib/setup/tuppr.ts";
-import { removeLineBreaks } from "../../../../lib/util/lines.ts";
+import { flattenStrings } from "../../../../lib/util/lines.ts";
 import { defaultSettings, project } from "../../../project.ts";
 import { codeBlocks } from "../../docs/pages.ts";
 
@@ -28,7 +28,7 @@ async function evaluate(check: Partial<HealthCheck>, objects: object[], namespac
     return kind === "Missing" ? undefined : { resources };
   };
   const request = async (path: string, options?: RequestOptions) =>
-    options?.verbatim ? get(path) : removeLineBreaks(await get(path));
+    options?.verbatim ? get(path) : flattenStrings(await get(path));
   const api = { request, find: request } as KubernetesClient;
   const [condition] = await readHealthChecks(api, [{ ...base, ...check }]);
   return { ...condition, path: paths.at(-1) };
