@@ -20,8 +20,8 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
 }
 
 /**
- * Asks the user to confirm the plan on standard output by typing yes. A single key does not confirm,
- * because it may have been typed before the plan appeared.
+ * Asks the user to confirm the plan on standard output by typing yes. A single key does not
+ * confirm, because it may have been typed before the plan appeared.
  *
  * @throws {UserError} At any other answer, without a terminal, or if the plan went to a file.
  */

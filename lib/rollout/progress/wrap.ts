@@ -55,8 +55,8 @@ export const wrapRows = (text: string) =>
     .join("\n");
 
 /**
- * Whether a plan is so long that its first line may have left the screen at the question below it. The
- * limit suits a terminal of 24 lines.
+ * Whether a plan is so long that its first line may have left the screen at the question below it.
+ * The limit suits a terminal of 24 lines.
  */
 export const isLongPlan = (lines: readonly string[]) =>
   wrapRows(lines.join("\n")).split("\n").length > 18;
