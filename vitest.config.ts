@@ -3,8 +3,8 @@ import { basename } from "node:path";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { goRuntimeSettings } from "./lib/clients/process.ts";
-import { useTestEnvironment } from "./tests/environment.ts";
-import { durationReporter, ProgressReporter } from "./tests/reporters.ts";
+import { useTestEnvironment } from "./tests/support/environment.ts";
+import { durationReporter, ProgressReporter } from "./tests/support/reporters.ts";
 
 useTestEnvironment();
 
@@ -34,7 +34,7 @@ function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] 
       exclude: [...isolated, ...unsupportedTests],
       isolate: false,
       experimental: { viteModuleRunner: !loadsNatively, nodeLoader: false },
-      setupFiles: [...setupFiles, "tests/reset-filter.ts"],
+      setupFiles: [...setupFiles, "tests/support/reset-filter.ts"],
     },
     { name: `${name}-isolated`, include: isolated, exclude: unsupportedTests, setupFiles },
   ].map((test) => ({ extends: true as const, test: { ...test, ...timeouts } }));
@@ -94,7 +94,7 @@ export default defineConfig({
   test: {
     projects: [
       ...projectsWithoutLab("unit", "tests/{unit,simulation}/**/*.test.ts", [
-        "tests/restrict-programs.ts",
+        "tests/support/restrict-programs.ts",
       ]),
       ...projectsWithoutLab("integration", "tests/integration/**/*.test.ts"),
       {

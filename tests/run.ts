@@ -16,8 +16,8 @@ import {
   toolCache,
 } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
-import { useTestEnvironment } from "./environment.ts";
 import { isFullRun } from "./simulation/support/sample.ts";
+import { useTestEnvironment } from "./support/environment.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];

@@ -50,7 +50,7 @@ jobs:
       - *checkout
       - *node
       - name: Add the loopback addresses that the tests use
-        run: for address in $(node tests/loopback.ts); do sudo ifconfig lo0 alias "$address"; done
+        run: for address in $(node tests/support/loopback.ts); do sudo ifconfig lo0 alias "$address"; done
       - run: npm test
       - run: npm run test:integration
 

@@ -3,7 +3,7 @@ import { parseAllDocuments } from "yaml";
 import type { Node } from "../../lib/config/schema.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { runTool } from "../programs.ts";
+import { runTool } from "../support/programs.ts";
 import { retry, signal } from "./programs.ts";
 
 /** A machine's entry in the stack's `nodes`. */

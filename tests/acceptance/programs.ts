@@ -3,7 +3,7 @@ import { appendFileSync } from "node:fs";
 import { abortOnSignals, systemClock } from "../../lib/clients/system.ts";
 import { waitFor } from "../../lib/rollout/model/wait.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { runTool } from "../programs.ts";
+import { runTool } from "../support/programs.ts";
 
 /** Aborts on Ctrl-C. */
 export const signal = abortOnSignals();

@@ -18,7 +18,7 @@ import { parse, stringify } from "yaml";
 import { quote } from "../../lab/shell.ts";
 import { hostPort } from "../../lib/util/address.ts";
 import { minorOf } from "../../lib/util/versions.ts";
-import { runTool } from "../programs.ts";
+import { runTool } from "../support/programs.ts";
 import type { Machine } from "./machines.ts";
 import type { Settings } from "./options.ts";
 

@@ -1,7 +1,7 @@
 /** The changes that the acceptance test makes, in order. */
 import { writeFileSync } from "node:fs";
 import { UserError } from "../../lib/util/errors.ts";
-import { runTool } from "../programs.ts";
+import { runTool } from "../support/programs.ts";
 import { type Machine, readDisks } from "./machines.ts";
 import type { Options, Settings } from "./options.ts";
 import { kubectl, runLogged } from "./programs.ts";

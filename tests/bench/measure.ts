@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll } from "vitest";
 import { root } from "../e2e/lab.ts";
-import { createInstalledProject } from "../installed-package.ts";
+import { createInstalledProject } from "../support/installed-package.ts";
 
 /** The environment in which a lab runs the project's `index.ts` directly, as users do. */
 export const asUser = { PULUMI_LANGUAGE_NODEJS_RUN_PATH: "" };

@@ -1,7 +1,7 @@
 /** The start-up time of the installed command and of a step, beside that of Node.js itself. */
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { commandIn } from "../installed-package.ts";
+import { commandIn } from "../support/installed-package.ts";
 import { compare, report, useInstalledProject } from "./measure.ts";
 
 const project = useInstalledProject();

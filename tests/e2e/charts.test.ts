@@ -8,7 +8,7 @@ import { execa, execaSync } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { fetchChart } from "../../lib/config/apps/charts.ts";
 import type { ChartRef } from "../../lib/config/apps/types.ts";
-import { project } from "../project.ts";
+import { project } from "../support/project.ts";
 
 const describeBlob = (mediaType: string, content: Buffer | string) => ({
   mediaType,

@@ -7,9 +7,9 @@ import { generateSecrets } from "../../lib/config/machines/generate.ts";
 import { fillConfig, renderConfigs } from "../../lib/config/machines/render.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import { projectRoot as root } from "../../lib/util/paths.ts";
-import { runTool } from "../programs.ts";
-import { defaultSettings } from "../project.ts";
-import { generateWithTalosctl, parseConfig } from "../talosctl.ts";
+import { runTool } from "../support/programs.ts";
+import { defaultSettings } from "../support/project.ts";
+import { generateWithTalosctl, parseConfig } from "../support/talosctl.ts";
 
 const cluster = parseCluster(defaultSettings);
 const bundle = await generateSecrets("v1.14");

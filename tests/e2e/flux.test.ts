@@ -9,7 +9,7 @@ import { ensureTools } from "../../lab/install-tools.ts";
 import { helmCli, programOf } from "../../lab/tools.ts";
 import { buildManifests } from "../../lib/config/apps/kustomize.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
-import { project } from "../project.ts";
+import { project } from "../support/project.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 import { importAndRebuild, layouts } from "./scenarios/flux-layouts.ts";
 import { correctFluxSync } from "./scenarios/flux-never-syncs.ts";

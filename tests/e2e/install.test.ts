@@ -1,7 +1,7 @@
 /** What can go wrong while Talos is installed on a machine. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { nextTalos, publishNextTalosctl } from "../talosctl-release.ts";
+import { nextTalos, publishNextTalosctl } from "../support/talosctl-release.ts";
 import { oneLine } from "./assertions.ts";
 import { Lab, nodes, step } from "./lab.ts";
 

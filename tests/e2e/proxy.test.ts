@@ -3,7 +3,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import { startSocksProxy } from "../proxies.ts";
+import { startSocksProxy } from "../support/proxies.ts";
 import { overlappingDowntimes } from "./assertions.ts";
 import { Lab, nodes, step, toLoopback } from "./lab.ts";
 import { SimulatedStorage } from "./storage.ts";

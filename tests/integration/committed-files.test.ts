@@ -1,7 +1,7 @@
 /** A pull request can commit a file at any path where phoebe keeps a cache or a record. */
 
 import { expect, test } from "vitest";
-import { git } from "../project.ts";
+import { git } from "../support/project.ts";
 import { cliProject } from "../unit/cli/phoebe.ts";
 
 test.each(["node_modules/.cache/configs/a", "node_modules/.cache/node/a"])(

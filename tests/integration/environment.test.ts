@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { project } from "../project.ts";
+import { project } from "../support/project.ts";
 
 /** Runs a script, which may fail, from a Node.js program that begins with `preamble`. */
 function runInHostileShell(script: string, preamble = "") {
@@ -22,7 +22,7 @@ describe.each([
   });
 
   test("leaves those files alone in the tests' environment", async () => {
-    const module = JSON.stringify(resolve("tests/environment.ts"));
+    const module = JSON.stringify(resolve("tests/support/environment.ts"));
     const result = await runInHostileShell(script, `require(${module}).useTestEnvironment()`);
     expect(result).toMatchObject({ exitCode: 0, stderr: "" });
   });

@@ -28,8 +28,8 @@ import { UserError } from "../../lib/util/errors.ts";
 import { quoteScalar } from "../../lib/util/quote.ts";
 import { resetFilter } from "../../lib/util/redact.ts";
 import { replaceScalars, scalarsIn } from "../../lib/util/yaml-scalars.ts";
-import { pulumiShowingConfig, sopsDecrypting } from "../fake-programs.ts";
-import { defaultSettings, project, stackFile } from "../project.ts";
+import { pulumiShowingConfig, sopsDecrypting } from "../support/fake-programs.ts";
+import { defaultSettings, project, stackFile } from "../support/project.ts";
 import { sourcesOf } from "../unit/rollout/plan/plans.ts";
 
 const markers = {

@@ -2,7 +2,7 @@
 import { readdirSync } from "node:fs";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { project } from "../project.ts";
+import { project } from "../support/project.ts";
 
 const setUp = (...args: string[]) =>
   execa(process.execPath, ["scripts/setup.ts", ...args], { env: { INIT_CWD: "" }, reject: false });

@@ -6,7 +6,7 @@ import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { execa } from "execa";
 import { projectRoot as root } from "../../lib/util/paths.ts";
-import { useTestEnvironment } from "../environment.ts";
+import { useTestEnvironment } from "../support/environment.ts";
 
 const usage = "Usage: npm run test:mutation -- <source file>[:<line>-<line>]... [test file...]";
 

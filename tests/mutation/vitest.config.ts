@@ -26,7 +26,7 @@ class LastFailedFirst extends BaseSequencer {
 export default defineConfig({
   test: {
     include: ["tests/{unit,simulation}/**/*.test.ts"],
-    setupFiles: ["tests/restrict-programs.ts", "tests/reset-filter.ts"],
+    setupFiles: ["tests/support/restrict-programs.ts", "tests/support/reset-filter.ts"],
     isolate: false,
     testTimeout: 60_000,
     reporters: [{ onTestModuleEnd }],

@@ -12,7 +12,7 @@ import { declare, settingsOf } from "../../lib/rollout/declare.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
 import { hostPort } from "../../lib/util/address.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { runTool } from "../programs.ts";
+import { runTool } from "../support/programs.ts";
 import { contract } from "./contract.ts";
 import { patchMainDocument, type Subject, talosContract, type Versions } from "./subject.ts";
 

@@ -8,7 +8,7 @@ import { parseSchematic } from "../../lib/config/machines/schematic.ts";
 import { privateSecretsIn } from "../../lib/config/secrets/warnings.ts";
 import { snapshotsIn } from "../../lib/rollout/snapshot-store.ts";
 import { assertNotCommitted, listFiles } from "../../lib/util/git.ts";
-import { git, project } from "../project.ts";
+import { git, project } from "../support/project.ts";
 import { cliProject } from "./cli/phoebe.ts";
 import { commitLink } from "./committed-links.fixtures.ts";
 

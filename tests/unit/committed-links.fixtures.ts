@@ -2,7 +2,7 @@
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { git, project } from "../project.ts";
+import { git, project } from "../support/project.ts";
 
 const oldPreview = "aaaaaaaaaaaa-7-1.json";
 

@@ -25,7 +25,7 @@ import { writeStack } from "../../lib/setup/import/write.ts";
 import { writeProject } from "../../lib/setup/project.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { ensurePrivateFolder, writeFiles } from "../../lib/util/files.ts";
-import { git, project } from "../project.ts";
+import { git, project } from "../support/project.ts";
 import { cliProject } from "./cli/phoebe.ts";
 import { commitLink } from "./committed-links.fixtures.ts";
 import { planWith } from "./rollout/plan/plans.ts";

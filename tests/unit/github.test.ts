@@ -174,7 +174,7 @@ test("the tests that run on macOS use only the loopback addresses that its job a
     /\b127\.(?!0\.0\.1\b)\d+\./.test(readFileSync(file, "utf8"));
   expect(globSync("tests/integration/**/*.ts", { exclude }).filter(namesOwnAddress)).toEqual([]);
   const macos = jobs.find(({ name }) => name.endsWith("ci.yaml: macos"));
-  expect(JSON.stringify(macos?.steps)).toContain("node tests/loopback.ts");
+  expect(JSON.stringify(macos?.steps)).toContain("node tests/support/loopback.ts");
 });
 
 test("the workflows install a Go that builds every module of the lab", () => {

@@ -11,8 +11,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import manifest from "../../package.json" with { type: "json" };
 import { readFixture } from "../formats/formats.ts";
-import { commandIn, createInstalledProject } from "../installed-package.ts";
-import { git, stackFile } from "../project.ts";
+import { commandIn, createInstalledProject } from "../support/installed-package.ts";
+import { git, stackFile } from "../support/project.ts";
 
 const project = mkdtempSync(join(tmpdir(), "installed-"));
 beforeAll(() => createInstalledProject(project));

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { quote, writeScript } from "../../../lab/shell.ts";
-import { defaultSettings, git, stackFile } from "../../project.ts";
+import { defaultSettings, git, stackFile } from "../../support/project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 describe("values that only Pulumi can read", () => {

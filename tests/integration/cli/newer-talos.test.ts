@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageScript } from "../../../lib/util/paths.ts";
-import { git, project, stackFile } from "../../project.ts";
-import { nextTalos } from "../../talosctl-release.ts";
+import { git, project, stackFile } from "../../support/project.ts";
+import { nextTalos } from "../../support/talosctl-release.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 const newer = stackFile({ talosVersion: nextTalos });

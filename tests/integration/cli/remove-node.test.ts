@@ -2,8 +2,8 @@
 
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { loopbackAddresses } from "../../loopback.ts";
-import { defaultSettings, stackFile } from "../../project.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
+import { defaultSettings, stackFile } from "../../support/project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 // Loopback addresses and a short timeout, in case a refusal is missing.

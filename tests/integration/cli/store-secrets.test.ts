@@ -6,8 +6,8 @@ import { stringify } from "yaml";
 import { storeSecrets } from "../../../cli/store-secrets.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
-import { sopsDecrypting } from "../../fake-programs.ts";
-import { useOnePassword } from "../../fake-secret-stores.ts";
+import { sopsDecrypting } from "../../support/fake-programs.ts";
+import { useOnePassword } from "../../support/fake-secret-stores.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 let newItems: () => unknown;

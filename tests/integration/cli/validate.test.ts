@@ -5,7 +5,7 @@ import { parse, stringify } from "yaml";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
-import { git, secretsFile, stackFile } from "../../project.ts";
+import { git, secretsFile, stackFile } from "../../support/project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 import { manifest, mirrored, packChart, workload } from "../../unit/releases/rebuild/fixtures.ts";
 

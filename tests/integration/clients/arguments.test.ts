@@ -3,7 +3,7 @@ import { pullChart, renderChart } from "../../../lib/clients/helm/charts.ts";
 import { Helm } from "../../../lib/clients/helm/install.ts";
 import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
 import { Talos } from "../../../lib/clients/talos/client.ts";
-import { loopbackAddresses } from "../../loopback.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
 
 const option = "--post-renderer=sh";
 const refusal = `"${option}" cannot be passed to a program`;

@@ -8,8 +8,8 @@ import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { findTool } from "../../../lib/clients/tools.ts";
-import { loopbackAddresses } from "../../loopback.ts";
-import { project } from "../../project.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
+import { project } from "../../support/project.ts";
 import { computer, load } from "../../unit/clients/macos.fixtures.ts";
 
 const realTalosctl = findTool("talosctl") ?? "talosctl";

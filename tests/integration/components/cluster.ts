@@ -15,7 +15,7 @@ import { declare } from "../../../lib/rollout/declare.ts";
 import type { Plan, ReleaseOrder } from "../../../lib/rollout/model/plan.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 import {
   awaitRegistrations,
   recordRegistrations,

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { readStack } from "../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings, project } from "../../support/project.ts";
 
 const [c1] = defaultSettings.nodes;
 

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { readStack } from "../../../lib/config/load.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import { settingsOf } from "../../unit/config/talos-support.fixtures.ts";
 
 describe("the supported range", () => {

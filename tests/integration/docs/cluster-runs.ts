@@ -6,9 +6,9 @@ import { parse, parseAllDocuments } from "yaml";
 import { printWipePlan } from "../../../cli/consent.ts";
 import { takeSnapshot } from "../../../lib/rollout/gates/snapshot.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
-import { project } from "../../project.ts";
 import type { Simulation } from "../../simulation/simulation.ts";
 import { expectSuccess, previewText } from "../../simulation/support/helpers.ts";
+import { project } from "../../support/project.ts";
 import { exampleIn } from "../../unit/docs/pages.ts";
 
 /** What `phoebe backup` prints. The real store names the file, on a fixed date. */

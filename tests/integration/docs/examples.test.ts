@@ -8,7 +8,7 @@ import { parseCluster } from "../../../lib/config/cluster.ts";
 import { readStack } from "../../../lib/config/load.ts";
 import { readSchematics } from "../../../lib/config/machines/schematic.ts";
 import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings, project } from "../../support/project.ts";
 import { codeBlocks } from "../../unit/docs/pages.ts";
 
 const stackFile = "Pulumi.home.yaml";

@@ -7,7 +7,7 @@ import { packStandIn } from "../../../lab/chart-mirror.ts";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
-import { git, secretsFile, stackFile } from "../../project.ts";
+import { git, secretsFile, stackFile } from "../../support/project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 import { helmRelease, joined, source } from "../../unit/config/apps/flux/fixtures.ts";
 import { exampleIn, read } from "../../unit/docs/pages.ts";

@@ -9,7 +9,7 @@ import { syncScriptOf, writeScript } from "../../../lab/shell.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 /** Writes a lab's wrappers for a stack file that is newer than the lab's copy. */
 function shellOfLab() {

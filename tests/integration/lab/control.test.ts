@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { failOnCrashLoop, isRunning } from "../../../lab/control.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 /** Starts a fake simulator, and returns its folder, whose path is too long for a socket address. */
 async function startFakeSimulator(machines: object[]): Promise<string> {

@@ -5,7 +5,7 @@ import { parse } from "yaml";
 import { ensureSecrets } from "../../../lab/secrets.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import type { Bundle } from "../../../lib/config/secrets/bundle.ts";
-import { defaultSettings, project, stackFile } from "../../project.ts";
+import { defaultSettings, project, stackFile } from "../../support/project.ts";
 import { labFolder } from "../../unit/lab/fixtures.ts";
 
 async function createLab(snapshot?: string): Promise<{ folder: string; bundle: Bundle }> {

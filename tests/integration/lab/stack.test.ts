@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageScript } from "../../../lib/util/paths.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import { commitLink } from "../../unit/committed-links.fixtures.ts";
 
 test("lab reset refuses a folder outside .lab", async () => {

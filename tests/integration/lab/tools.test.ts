@@ -5,8 +5,8 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { arch } from "../../../lib/setup/tool-releases.ts";
-import { project } from "../../project.ts";
-import { listen } from "../../proxies.ts";
+import { project } from "../../support/project.ts";
+import { listen } from "../../support/proxies.ts";
 
 const executable = "an executable";
 const sha256 = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");

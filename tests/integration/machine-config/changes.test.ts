@@ -18,9 +18,9 @@ import { changesBetween } from "../../../lib/machine-config/parse.ts";
 import { prevents } from "../../../lib/rollout/model/finding.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { checkKubePrism } from "../../../lib/rollout/validation/removals.ts";
-import { runTool } from "../../programs.ts";
-import { defaultSettings } from "../../project.ts";
-import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
+import { runTool } from "../../support/programs.ts";
+import { defaultSettings } from "../../support/project.ts";
+import { generateWithTalosctl, parseConfig } from "../../support/talosctl.ts";
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
 

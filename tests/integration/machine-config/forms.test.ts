@@ -10,7 +10,7 @@ import { defaultForm, documentWith, twoFormSettings } from "../../../lib/machine
 import { pathOf } from "../../../lib/machine-config/lookup.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings/row.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 import { extraMounts, kubeletDocument, render } from "../../unit/machine-config/forms.fixtures.ts";
 
 test.each<[Form, string, string]>([

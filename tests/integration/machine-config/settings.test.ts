@@ -2,8 +2,8 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { isKnownKind } from "../../../lib/machine-config/lookup.ts";
-import { runTool } from "../../programs.ts";
-import { project } from "../../project.ts";
+import { runTool } from "../../support/programs.ts";
+import { project } from "../../support/project.ts";
 
 test("the table has every document kind of the pinned Talos", async () => {
   // talosctl writes a page for each kind, and one with the title Config for v1alpha1.

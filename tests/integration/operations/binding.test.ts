@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { type OpenedStack, readStack } from "../../../lib/config/load.ts";
 import { assertSameInputs, type Binding, digestInputs } from "../../../lib/operations/binding.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings, project } from "../../support/project.ts";
 import { binding } from "../../unit/operations/binding.fixtures.ts";
 
 describe("the digests of a stack", () => {

@@ -14,7 +14,7 @@ import {
 } from "../../../lib/setup/new-stack.ts";
 import { starterApps } from "../../../lib/setup/project.ts";
 import { writeFiles } from "../../../lib/util/files.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import { machine } from "../../unit/setup/new-stack.fixtures.ts";
 
 function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {

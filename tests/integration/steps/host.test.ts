@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { currentProcess } from "../../../lib/clients/system.ts";
 import { connect } from "../../../lib/rollout/connect.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
-import { loopbackAddresses } from "../../loopback.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
 import { cluster, credentials } from "../../unit/steps/host.fixtures.ts";
 
 test("Kubernetes credentials are issued once, and only for a listening server", async () => {

@@ -18,8 +18,8 @@ import {
 import { initialProgress } from "../../../lib/rollout/progress/state.ts";
 import type { StepRequest } from "../../../lib/steps/protocol.ts";
 import { packageRoot, packageScript } from "../../../lib/util/paths.ts";
-import { loopbackAddresses } from "../../loopback.ts";
-import { project } from "../../project.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
+import { project } from "../../support/project.ts";
 import { cluster as clusterSettings, credentials } from "../../unit/steps/host.fixtures.ts";
 
 const secrets = ["from-the-vault"];

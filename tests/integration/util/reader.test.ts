@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { readStack } from "../../../lib/config/load.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import { UserError } from "../../../lib/util/errors.ts";
-import { project, secretsFile, stackFile } from "../../project.ts";
+import { project, secretsFile, stackFile } from "../../support/project.ts";
 
 const release = "apps/kube-system/cilium";
 const files = {

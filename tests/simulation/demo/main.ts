@@ -1,5 +1,5 @@
 /** `npm run demo`: shows a rollout on the simulation. It needs only Node.js. */
-import { useTestEnvironment } from "../../environment.ts";
+import { useTestEnvironment } from "../../support/environment.ts";
 import { play, transcriptOf } from "./play.ts";
 import { recordStory } from "./story.ts";
 

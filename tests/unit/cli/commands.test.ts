@@ -8,8 +8,8 @@ import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
-import { pulumiShowingConfig } from "../../fake-programs.ts";
-import { defaultSettings, stackFile } from "../../project.ts";
+import { pulumiShowingConfig } from "../../support/fake-programs.ts";
+import { defaultSettings, stackFile } from "../../support/project.ts";
 import { cliProject } from "./phoebe.ts";
 
 /** A fake Pulumi that prints what `pulumi config --json --show-secrets` would. */

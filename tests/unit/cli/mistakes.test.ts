@@ -1,6 +1,6 @@
 /** Ordinary mistakes in a user's shell. Those in files are tested with the code that reads them. */
 import { expect, test } from "vitest";
-import { stackFile } from "../../project.ts";
+import { stackFile } from "../../support/project.ts";
 import { cliProject } from "./phoebe.ts";
 
 test.each(["validate", "status --stack home"])(

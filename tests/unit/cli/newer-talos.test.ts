@@ -1,8 +1,8 @@
 /** What the checking commands say about a Talos that is newer than their talosctl. */
 
 import { expect, test } from "vitest";
-import { stackFile } from "../../project.ts";
-import { nextTalos } from "../../talosctl-release.ts";
+import { stackFile } from "../../support/project.ts";
+import { nextTalos } from "../../support/talosctl-release.ts";
 import { cliProject } from "./phoebe.ts";
 
 const newer = stackFile({ talosVersion: nextTalos });

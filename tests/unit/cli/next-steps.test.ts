@@ -4,7 +4,7 @@ import { createStack } from "../../../cli/next-steps.ts";
 import { writeScript } from "../../../lab/shell.ts";
 import { writeProject } from "../../../lib/setup/project.ts";
 import { readText } from "../../../lib/util/reader.ts";
-import { project, stackFile } from "../../project.ts";
+import { project, stackFile } from "../../support/project.ts";
 
 beforeEach(() => {
   for (const name of Object.keys(process.env))

@@ -5,7 +5,7 @@ import { execa } from "execa";
 import { writeScript } from "../../../lab/shell.ts";
 import { findTool, type ToolName } from "../../../lib/clients/tools.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
-import { manifestWithPhoebe, project, stackFile } from "../../project.ts";
+import { manifestWithPhoebe, project, stackFile } from "../../support/project.ts";
 
 /** Without this cache, each command spends most of its time on stripping types. */
 const compileCache = join(packageRoot, "node_modules/.cache/node");

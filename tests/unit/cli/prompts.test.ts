@@ -8,7 +8,7 @@ import { askToProceed } from "../../../cli/prompt.ts";
 import { CancelledError, runCommand } from "../../../cli/run-command.ts";
 import type { Machine, Volume } from "../../../lib/setup/new-stack.ts";
 import { UserError } from "../../../lib/util/errors.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 /** The mocked text prompt. Answering with a symbol simulates Ctrl-C. */
 const text = vi.hoisted(() => vi.fn());

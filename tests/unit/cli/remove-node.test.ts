@@ -1,7 +1,7 @@
 /** What `phoebe remove-node` refuses before it contacts any machine. */
 
 import { expect, test } from "vitest";
-import { defaultSettings, stackFile } from "../../project.ts";
+import { defaultSettings, stackFile } from "../../support/project.ts";
 import { cliProject } from "./phoebe.ts";
 
 // Loopback addresses and a short timeout, in case a refusal is missing.

@@ -12,7 +12,7 @@ import { resetCluster } from "../../../lib/operations/reset.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
 import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
 import { UserError } from "../../../lib/util/errors.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 vi.mock("../../../cli/cluster-state.ts");
 vi.mock("../../../cli/select-stack.ts");

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { writeScript } from "../../../lab/shell.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 const pretend = (platform: string) => `
   import fs from "node:fs";

@@ -9,7 +9,7 @@ import { isMocked } from "../../../components/program/mocks.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { diskImageUrl } from "../../../lib/config/machines/boot-images.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 import {
   awaitRegistrations,
   recordRegistrations,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { prepareBackupDir } from "../../../lib/config/backup-dir.ts";
 import { isIgnored, listFiles } from "../../../lib/util/git.ts";
-import { git, project } from "../../project.ts";
+import { git, project } from "../../support/project.ts";
 
 test.each(["new/snapshots", ".", "patches", "negated"])(
   "git ignores snapshots in %s, and no other file",

@@ -8,7 +8,7 @@ import {
   readAllowVariable,
 } from "../../../lib/config/overrides.ts";
 import { storageSystems } from "../../../lib/storage/systems.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 
 test.each(overrideKinds)("the example of $form is a name", ({ example }) => {
   expect(findOverrideProblem(example, "run")).toBeUndefined();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { findPinMismatches, type Pin } from "../../../lib/config/pin.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 
 const withPins = (...pins: unknown[]) => ({
   ...defaultSettings,

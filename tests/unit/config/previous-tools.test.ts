@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { patchWarnings } from "../../../lib/config/machines/patches.ts";
 import { previousToolWarnings, variableWarnings } from "../../../lib/config/previous-tools.ts";
-import { defaultSettings, git, project } from "../../project.ts";
+import { defaultSettings, git, project } from "../../support/project.ts";
 
 /** Talos v1.14.1 and Kubernetes v1.37.3. */
 const cluster = parseCluster(defaultSettings);

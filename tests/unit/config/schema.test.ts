@@ -6,7 +6,7 @@ import { z } from "zod";
 import { fluxFileSchema, releaseSchema } from "../../../lib/config/apps/schemas.ts";
 import { clusterWarnings, parseCluster } from "../../../lib/config/cluster.ts";
 import { decodeSetting, stackFileSchema } from "../../../lib/config/schema.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 
 const [c1, w1] = defaultSettings.nodes as [
   (typeof defaultSettings.nodes)[0],

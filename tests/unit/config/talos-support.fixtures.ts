@@ -1,7 +1,7 @@
 /** Shared by the unit and integration tests named talos-support.test.ts. */
 
 import { truncateToMinor } from "../../../lib/util/versions.ts";
-import { defaultSettings } from "../../project.ts";
+import { defaultSettings } from "../../support/project.ts";
 
 export const settingsOf = (talosVersion: string, kubernetesVersion: string) => ({
   ...defaultSettings,

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
-import { git, project } from "../../project.ts";
+import { git, project } from "../../support/project.ts";
 
 /** Copies the example into a git repository, and returns its folder and its project's. */
 function copyExample() {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { machineNameOf } from "../../../lab/folder.ts";
 import { formatFailure } from "../../../lab/up.ts";
-import { project, stackFile } from "../../project.ts";
+import { project, stackFile } from "../../support/project.ts";
 
 test("lab fault finds a machine by its hostname in the running stack", () => {
   // The stack file declares c1 at 10.0.0.11 and w1 at 10.0.0.21.

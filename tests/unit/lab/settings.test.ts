@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { readDeclaredSettings } from "../../../lab/settings.ts";
 import { syncScriptOf, writeScript } from "../../../lab/shell.ts";
-import { pulumiShowingConfig } from "../../fake-programs.ts";
-import { stackFile } from "../../project.ts";
+import { pulumiShowingConfig } from "../../support/fake-programs.ts";
+import { stackFile } from "../../support/project.ts";
 import { cliProject } from "../cli/phoebe.ts";
 import { labFolder } from "./fixtures.ts";
 

@@ -5,7 +5,7 @@ import { parse } from "yaml";
 import { assignMachines, type MachineSpec, withArchitectures } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings, project } from "../../support/project.ts";
 import { labFolder } from "./fixtures.ts";
 
 function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {

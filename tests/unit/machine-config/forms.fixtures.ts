@@ -3,7 +3,7 @@
 import { stringify } from "yaml";
 import { readStack } from "../../../lib/config/load.ts";
 import { documentWith } from "../../../lib/machine-config/forms.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings, project } from "../../support/project.ts";
 
 export async function render(stack: object, ...patches: string[]): Promise<string> {
   const files = patches.map((text, index) => [`patches/global/${index}.yaml`, text]);

@@ -11,7 +11,7 @@ import {
   takePreviewFile,
   writePreviewFile,
 } from "../../../lib/operations/preview-file.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import { binding, limits } from "./binding.fixtures.ts";
 
 test("a plan for another stack is refused", () => {

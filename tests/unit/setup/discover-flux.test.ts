@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { identityOf, releaseKeyOf } from "../../../lib/config/apps/types.ts";
 import { appsForNewCluster, fluxApps } from "../../../lib/setup/new-apps.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import {
   app,
   type Files,

@@ -5,7 +5,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { writeScript } from "../../../lab/shell.ts";
 import { readText } from "../../../lib/util/reader.ts";
 import manifest from "../../../package.json" with { type: "json" };
-import { manifestWithPhoebe, project } from "../../project.ts";
+import { manifestWithPhoebe, project } from "../../support/project.ts";
 
 const running = vi.hoisted(() => ({ folder: "" }));
 vi.mock("../../../lib/util/paths.ts", async (importOriginal) => ({

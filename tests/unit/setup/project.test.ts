@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { writeManifest, writeProject } from "../../../lib/setup/project.ts";
 import { findProjectRoot } from "../../../lib/util/paths.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 
 describe("findProjectRoot", () => {
   test("finds Pulumi.yaml from a subfolder", () => {

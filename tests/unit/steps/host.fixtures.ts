@@ -1,7 +1,7 @@
 /** Shared by the unit and integration tests of a step's process. */
 
 import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
-import { loopbackAddresses } from "../../loopback.ts";
+import { loopbackAddresses } from "../../support/loopback.ts";
 
 export const credentials = { ca: "", crt: "", key: "" };
 export const cluster: ClusterSettings = {

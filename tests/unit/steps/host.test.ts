@@ -7,7 +7,7 @@ import { describe, expect, test, vi } from "vitest";
 import { currentProcess } from "../../../lib/clients/system.ts";
 import { connect, readOverrides } from "../../../lib/rollout/connect.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
-import { project } from "../../project.ts";
+import { project } from "../../support/project.ts";
 import { cluster, credentials } from "./host.fixtures.ts";
 
 vi.mock("node:os", async (original) => ({

@@ -2,7 +2,7 @@ import { globSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:f
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { assertNoCommittedLink, matchesIndex, removeWorktree } from "../../../lib/util/git.ts";
-import { git, project } from "../../project.ts";
+import { git, project } from "../../support/project.ts";
 
 afterEach(() => void vi.unstubAllEnvs());
 

@@ -4,7 +4,7 @@ import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readText } from "../../../lib/util/reader.ts";
-import { git, project } from "../../project.ts";
+import { git, project } from "../../support/project.ts";
 
 test("git's own files, which may hold a token, are not part of the repository", () => {
   const root = project();

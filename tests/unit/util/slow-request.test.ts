@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { runCommand } from "../../../cli/run-command.ts";
 import { readReferences } from "../../../lib/config/secrets/onepassword.ts";
-import { useOnePassword } from "../../fake-secret-stores.ts";
+import { useOnePassword } from "../../support/fake-secret-stores.ts";
 
 // This gives the file its own process, in which a request may hang forever.
 vi.resetModules();

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageScript } from "../../../../lib/util/paths.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 const phoebe = (cwd: string, args: string[], env: Record<string, string> = {}) =>
   execa(process.execPath, [packageScript("cli/main.ts"), ...args], { cwd, env, reject: false });

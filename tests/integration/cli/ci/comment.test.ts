@@ -6,7 +6,7 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { findTool } from "../../../../lib/clients/tools.ts";
-import { git, stackFile } from "../../../project.ts";
+import { git, stackFile } from "../../../support/project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import {
   cniPlugin,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { installTools } from "../../../../cli/ci/command.ts";
 import { sha256 } from "../../../../lib/util/strings.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 /** Answers every download in place of its publisher. Returns the URLs that are requested. */
 function stubPublishers(): string[] {

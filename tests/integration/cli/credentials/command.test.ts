@@ -9,7 +9,7 @@ import type { ClientConfigKind } from "../../../../cli/credentials/file.ts";
 import { readKubeconfig } from "../../../../lib/clients/credentials.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { expiryOf, issueTalosClient } from "../../../../lib/config/secrets/certificates.ts";
-import { defaultSettings } from "../../../project.ts";
+import { defaultSettings } from "../../../support/project.ts";
 import { helpersFor } from "../../../unit/cli/credentials/command.fixtures.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 

@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import { expect, test } from "vitest";
 import { readOptionalText } from "../../../../lib/util/reader.ts";
-import { git } from "../../../project.ts";
+import { git } from "../../../support/project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { nodeConfig, readImported } from "../../setup/import/helpers.ts";
 

@@ -8,7 +8,7 @@ import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
 import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
-import { sopsDecrypting } from "../../../fake-programs.ts";
+import { sopsDecrypting } from "../../../support/fake-programs.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { installer, nodeConfig } from "../../setup/import/helpers.ts";
 

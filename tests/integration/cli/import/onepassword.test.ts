@@ -6,8 +6,8 @@ import { stringify } from "yaml";
 import { bundleValues } from "../../../../lib/config/secrets/bundle.ts";
 import { chooseKeyStorage } from "../../../../lib/setup/import/key-storage.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
-import { onePasswordEnvironment } from "../../../onepassword-service.ts";
-import { git } from "../../../project.ts";
+import { onePasswordEnvironment } from "../../../support/onepassword-service.ts";
+import { git } from "../../../support/project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { doc, installer, nodeConfig } from "../../setup/import/helpers.ts";
 

@@ -5,9 +5,9 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { writeScript } from "../../../../lab/shell.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
-import { onePasswordEnvironment } from "../../../onepassword-service.ts";
-import { git } from "../../../project.ts";
-import { encrypt, type Key, newKey, sopsName, sopsWith } from "../../../sops.ts";
+import { onePasswordEnvironment } from "../../../support/onepassword-service.ts";
+import { git } from "../../../support/project.ts";
+import { encrypt, type Key, newKey, sopsName, sopsWith } from "../../../support/sops.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { doc, installer, nodeConfig } from "../../setup/import/helpers.ts";
 

@@ -4,8 +4,8 @@ import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { ClusterClock } from "../../../../lib/clients/kubernetes/cluster-clock.ts";
-import { createServerCertificate } from "../../../certificates.ts";
-import { loopbackAddresses } from "../../../loopback.ts";
+import { createServerCertificate } from "../../../support/certificates.ts";
+import { loopbackAddresses } from "../../../support/loopback.ts";
 
 test("a request to an API server that never answers times out", async () => {
   const server = createServer(() => {}).listen(6443, loopbackAddresses.silentApiServer);

@@ -8,8 +8,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { downloadInto } from "../../../../lib/clients/net/download.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { sha256 } from "../../../../lib/util/strings.ts";
-import { project } from "../../../project.ts";
-import { listen } from "../../../proxies.ts";
+import { project } from "../../../support/project.ts";
+import { listen } from "../../../support/proxies.ts";
 
 type Failure = (response: ServerResponse) => void;
 

@@ -9,10 +9,15 @@ import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { canConnect } from "../../../../lib/clients/net/sockets.ts";
 import { Talos } from "../../../../lib/clients/talos/client.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
-import { createCa, createServerCertificate, type Identity, pemOf } from "../../../certificates.ts";
-import { loopbackAddresses } from "../../../loopback.ts";
-import { project } from "../../../project.ts";
-import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
+import {
+  createCa,
+  createServerCertificate,
+  type Identity,
+  pemOf,
+} from "../../../support/certificates.ts";
+import { loopbackAddresses } from "../../../support/loopback.ts";
+import { project } from "../../../support/project.ts";
+import { listen, startHttpProxy, startSocksProxy } from "../../../support/proxies.ts";
 import {
   absent,
   impostor,

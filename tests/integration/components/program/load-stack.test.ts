@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageScript } from "../../../../lib/util/paths.ts";
-import { defaultSettings } from "../../../project.ts";
+import { defaultSettings } from "../../../support/project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 
 /**

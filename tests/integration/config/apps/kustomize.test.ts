@@ -2,7 +2,7 @@ import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readApps } from "../../../../lib/config/apps/read.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 import { app, fluxKustomization, fluxProject } from "../../../unit/config/apps/flux/fixtures.ts";
 
 test("a Flux Kustomization's build is confined too", () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 const coredns =
   "chart: coredns\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 function read(patch: string, settings: object = {}, files = {}) {
   const root = project({ "patches/controller/a.yaml": patch, ...files });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 /** Reads a stack whose last node, a worker, has this address. */
 function read(address: string, patch?: string, settings: object = {}) {

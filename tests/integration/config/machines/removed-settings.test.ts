@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 const featureGatesPatch = (settings: string) =>
   `cluster: { apiServer: { extraArgs: { feature-gates: "NodeSwap=true,${settings}" } } }`;

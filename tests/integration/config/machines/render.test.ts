@@ -11,8 +11,8 @@ import { fillConfig, renderConfigs, renderNodes } from "../../../../lib/config/m
 import type { Cluster } from "../../../../lib/config/schema.ts";
 import { bundleValues } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../../../lib/config/settings.ts";
-import { defaultSettings, project } from "../../../project.ts";
-import { generateWithTalosctl, parseConfig } from "../../../talosctl.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
+import { generateWithTalosctl, parseConfig } from "../../../support/talosctl.ts";
 
 const root = join(import.meta.dirname, "../../../..");
 // Shared, because its RSA key takes about a second to generate.

@@ -1,5 +1,5 @@
 /** A valid repository that uses every kind of file, with the project in `talos/`. */
-import { defaultSettings, secretsFile, stackFile } from "../../../project.ts";
+import { defaultSettings, secretsFile, stackFile } from "../../../support/project.ts";
 import { variable } from "../../../unit/config/apps/flux/fixtures.ts";
 
 const [controlPlane] = defaultSettings.nodes;

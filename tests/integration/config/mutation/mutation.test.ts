@@ -13,7 +13,7 @@ import { resolveSettings } from "../../../../lib/config/resolve-settings.ts";
 import { fluxApps } from "../../../../lib/setup/new-apps.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
 import { writeFiles } from "../../../../lib/util/files.ts";
-import { git, project } from "../../../project.ts";
+import { git, project } from "../../../support/project.ts";
 import { appFiles, machineFiles } from "./files.ts";
 import { mutate, mutationsOf } from "./mutate.ts";
 

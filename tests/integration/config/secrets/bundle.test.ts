@@ -17,8 +17,8 @@ import {
   readSecretsFile,
 } from "../../../../lib/config/secrets/bundle.ts";
 import { redact, resetFilter } from "../../../../lib/util/redact.ts";
-import { useFakeSops } from "../../../fake-secret-stores.ts";
-import { defaultSettings, git, project, secretsFile } from "../../../project.ts";
+import { useFakeSops } from "../../../support/fake-secret-stores.ts";
+import { defaultSettings, git, project, secretsFile } from "../../../support/project.ts";
 import { encrypted } from "../../../unit/config/secrets/bundle.fixtures.ts";
 
 const plainBundle = await generateSecrets("v1.6");

@@ -7,7 +7,7 @@ import { readStack } from "../../../../lib/config/load.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { openSecrets, readSecretsFile } from "../../../../lib/config/secrets/bundle.ts";
 import { assertKeptOutOfGit } from "../../../../lib/config/secrets/plaintext-files.ts";
-import { defaultSettings, git, project } from "../../../project.ts";
+import { defaultSettings, git, project } from "../../../support/project.ts";
 
 // This version's keys are quick to generate.
 const bundle = stringify(await generateSecrets("v1.6"));

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 describe("a schematic", () => {
   const read = (argument: string) =>

@@ -8,7 +8,7 @@ import { readStack } from "../../../../lib/config/load.ts";
 import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { starterApps } from "../../../../lib/setup/project.ts";
 import { sha256 } from "../../../../lib/util/strings.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 import {
   type App,
   check,

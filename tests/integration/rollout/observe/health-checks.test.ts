@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 const base = { apiVersion: "apps/v1", kind: "Deployment", expr: "true" };
 

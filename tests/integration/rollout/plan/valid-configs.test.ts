@@ -4,7 +4,7 @@ import { globSync } from "node:fs";
 import { expect, test } from "vitest";
 import { readStack, type Stack } from "../../../../lib/config/load.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 import { codeBlocks } from "../../../unit/docs/pages.ts";
 import { findingsOf, root } from "../../../unit/rollout/plan/valid-configs.fixtures.ts";
 

@@ -16,8 +16,8 @@ import { type FoundConfig, readConfigs } from "../../../../lib/setup/import/read
 import { type ImportOptions, importStack } from "../../../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../../../lib/setup/import/target.ts";
 import { writeStack } from "../../../../lib/setup/import/write.ts";
-import { defaultSettings, git, project } from "../../../project.ts";
-import { generateWithTalosctl } from "../../../talosctl.ts";
+import { defaultSettings, git, project } from "../../../support/project.ts";
+import { generateWithTalosctl } from "../../../support/talosctl.ts";
 
 /** The input of an import. */
 export interface Fixture extends Partial<ImportOptions> {

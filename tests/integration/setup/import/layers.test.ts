@@ -1,6 +1,6 @@
 /** Which layer an imported value goes to. */
 import { expect, test } from "vitest";
-import { git } from "../../../project.ts";
+import { git } from "../../../support/project.ts";
 import {
   doc,
   expectFaithfulImport,

@@ -5,7 +5,7 @@
 import * as fc from "fast-check";
 import { test } from "vitest";
 import { validateConfig } from "../../../../lib/config/machines/generate.ts";
-import { parseConfig } from "../../../talosctl.ts";
+import { parseConfig } from "../../../support/talosctl.ts";
 import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
 
 /** A setting as legacy v1alpha1 keys and as documents. Deliberately not taken from lib/. */

@@ -6,7 +6,7 @@ import { parseAllDocuments } from "yaml";
 import { Repository } from "../../../../lib/config/apps/flux/repository.ts";
 import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
 import { findOwnPatches, listReusableFiles } from "../../../../lib/setup/import/old-files.ts";
-import { git, project } from "../../../project.ts";
+import { git, project } from "../../../support/project.ts";
 import {
   doc,
   expectFaithfulImport,

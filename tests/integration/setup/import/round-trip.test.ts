@@ -19,7 +19,7 @@ import { readStackFile } from "../../../../lib/config/settings.ts";
 import { readConfigs } from "../../../../lib/setup/import/read.ts";
 import { inspectTarget } from "../../../../lib/setup/import/target.ts";
 import { writeStack } from "../../../../lib/setup/import/write.ts";
-import { git } from "../../../project.ts";
+import { git } from "../../../support/project.ts";
 import { expectFaithfulImport, type Fixture, importFixture, newProject } from "./helpers.ts";
 import { talhelperConfigs } from "./talhelper.ts";
 

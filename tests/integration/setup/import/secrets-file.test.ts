@@ -7,8 +7,8 @@ import type { Repository } from "../../../../lib/config/apps/flux/repository.ts"
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import type { ImportSource } from "../../../../lib/setup/import/read.ts";
 import { findSecretsFile } from "../../../../lib/setup/import/secrets-file.ts";
-import { useFakeSops } from "../../../fake-secret-stores.ts";
-import { project, secretsFile as template } from "../../../project.ts";
+import { useFakeSops } from "../../../support/fake-secret-stores.ts";
+import { project, secretsFile as template } from "../../../support/project.ts";
 import { encrypted } from "../../../unit/config/secrets/bundle.fixtures.ts";
 
 // This version's keys are quick to generate.

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { findImageFactory } from "../../../../lib/setup/import/images.ts";
 import { readConfigs } from "../../../../lib/setup/import/read.ts";
-import { git } from "../../../project.ts";
+import { git } from "../../../support/project.ts";
 import {
   doc,
   expectFaithfulImport,

@@ -7,8 +7,8 @@ import { newestTalosVersion } from "../../../../cli/ci/command.ts";
 import { formatComment } from "../../../../cli/ci/comment.ts";
 import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
-import { pulumiShowingConfig } from "../../../fake-programs.ts";
-import { project, stackFile } from "../../../project.ts";
+import { pulumiShowingConfig } from "../../../support/fake-programs.ts";
+import { project, stackFile } from "../../../support/project.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
 import { cliProject } from "../phoebe.ts";
 

@@ -8,7 +8,7 @@ import {
   postComment,
 } from "../../../../cli/ci/github.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
-import { listen } from "../../../proxies.ts";
+import { listen } from "../../../support/proxies.ts";
 
 vi.mock("node:timers/promises", () => ({ setTimeout: vi.fn() }));
 afterEach(() => void vi.unstubAllEnvs().clearAllMocks());

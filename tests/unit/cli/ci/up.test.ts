@@ -6,9 +6,9 @@ import { text } from "node:stream/consumers";
 import { deflateRawSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { readFromZip } from "../../../../cli/ci/zip.ts";
-import { pulumiShowingConfig, sopsEncrypting as sops } from "../../../fake-programs.ts";
-import { git, project, stackFile } from "../../../project.ts";
-import { listen } from "../../../proxies.ts";
+import { pulumiShowingConfig, sopsEncrypting as sops } from "../../../support/fake-programs.ts";
+import { git, project, stackFile } from "../../../support/project.ts";
+import { listen } from "../../../support/proxies.ts";
 import { cliProject } from "../phoebe.ts";
 
 const takesSnapshot = 'echo "$PHOEBE_BACKUP_DIR" > ran; echo etcd > "$PHOEBE_BACKUP_DIR/a.db"';

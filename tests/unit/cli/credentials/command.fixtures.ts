@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
 import { kubeconfigFor, talosconfigFor } from "../../../../lib/clients/credentials.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 /** Returns functions that build and write one kind of client config. */
 export function helpersFor(kind: ClientConfigKind) {

@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { parse, stringify } from "yaml";
 import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
 import { kubeconfigFor } from "../../../../lib/clients/credentials.ts";
-import { git, project } from "../../../project.ts";
+import { git, project } from "../../../support/project.ts";
 import { helpersFor } from "./command.fixtures.ts";
 
 const read = (path: string) => readFileSync(path, "utf8");

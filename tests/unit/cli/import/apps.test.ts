@@ -8,7 +8,7 @@ import { type ClusterReader, readCluster } from "../../../../cli/import/cluster.
 import { readApps } from "../../../../lib/config/apps/read.ts";
 import { documentsIn } from "../../../../lib/machine-config/parse.ts";
 import { importApps } from "../../../../lib/setup/import/apps.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 import { cniPlugin, manifest } from "../../releases/rebuild/fixtures.ts";
 
 /**

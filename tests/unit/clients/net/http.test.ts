@@ -3,7 +3,7 @@ import { createRequire } from "node:module";
 import { gzipSync } from "node:zlib";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { httpFetch } from "../../../../lib/clients/net/http.ts";
-import { listen, startSocksProxy } from "../../../proxies.ts";
+import { listen, startSocksProxy } from "../../../support/proxies.ts";
 import { useProxy } from "./sockets.fixtures.ts";
 
 afterEach(() => void vi.unstubAllEnvs());

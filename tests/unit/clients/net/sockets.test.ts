@@ -7,7 +7,7 @@ import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { proxyFor } from "../../../../lib/clients/net/proxy.ts";
 import { canConnect, inspectTls, isTlsError } from "../../../../lib/clients/net/sockets.ts";
 import { Talos } from "../../../../lib/clients/talos/client.ts";
-import { listen, startHttpProxy } from "../../../proxies.ts";
+import { listen, startHttpProxy } from "../../../support/proxies.ts";
 import { ipv4, noCredentials, useProxy } from "./sockets.fixtures.ts";
 
 afterEach(() => void vi.unstubAllEnvs());

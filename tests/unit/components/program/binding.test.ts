@@ -9,8 +9,8 @@ import { takePreviewFile } from "../../../../lib/operations/preview-file.ts";
 import type { Work } from "../../../../lib/rollout/model/plan.ts";
 import { findExcess, type Limits } from "../../../../lib/rollout/plan/limits.ts";
 import { plan } from "../../../../lib/rollout/plan/plan.ts";
-import { project } from "../../../project.ts";
 import { Simulation } from "../../../simulation/simulation.ts";
+import { project } from "../../../support/project.ts";
 import { sourcesOf, upgrade } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../lib/operations/preview-file.ts");

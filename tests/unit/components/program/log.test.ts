@@ -19,7 +19,7 @@ import { allowForRun } from "../../../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../lib/clients/pulumi-process.ts");

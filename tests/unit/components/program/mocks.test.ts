@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageRoot } from "../../../../lib/util/paths.ts";
-import { project, stackFile } from "../../../project.ts";
+import { project, stackFile } from "../../../support/project.ts";
 import { programExample, unitTestExample } from "../../docs/program-examples.ts";
 
 /** Makes the process fail if it opens a connection or starts a program. */

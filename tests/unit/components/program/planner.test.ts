@@ -7,7 +7,7 @@ import { type PlannedStack, planStack } from "../../../../lib/operations/plan-st
 import { resubmitSchematics } from "../../../../lib/operations/resubmit-schematics.ts";
 import { checkRebuild, type Rebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
-import { defaultSettings } from "../../../project.ts";
+import { defaultSettings } from "../../../support/project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../components/program/binding.ts", () => ({

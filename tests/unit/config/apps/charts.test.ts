@@ -12,7 +12,7 @@ import {
   WrongChartError,
 } from "../../../../lib/config/apps/charts.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
-import { defaultSettings, git, project } from "../../../project.ts";
+import { defaultSettings, git, project } from "../../../support/project.ts";
 import { declaredRelease } from "../../releases/fixtures.ts";
 
 vi.mock("../../../../lib/clients/helm/charts.ts");

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { expect, test, vi } from "vitest";
 import { readApps } from "../../../../lib/config/apps/read.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 vi.mock("node:child_process", { spy: true });
 

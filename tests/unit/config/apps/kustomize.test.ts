@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { buildManifests } from "../../../../lib/config/apps/kustomize.ts";
 import { valueAt } from "../../../../lib/util/values.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 /** Prints an object with its arguments, its environment and the files that it was given. */
 const reportInput = `

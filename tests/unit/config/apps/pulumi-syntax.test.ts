@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { readApps } from "../../../../lib/config/apps/read.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 const read = (files: Record<string, string>) => () => readApps(project(files), "apps");
 const manifest = (fields: object) =>

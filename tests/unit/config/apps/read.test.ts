@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { fillManifests } from "../../../../lib/config/apps/manifests.ts";
 import { readApps } from "../../../../lib/config/apps/read.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 const release = (more = "") =>
   `chart: c\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n${more}`;

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { factoryWarnings } from "../../../../lib/config/machines/factory-catalog.ts";
 import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 const lists: Record<string, string[]> = {
   "/version/v1.14.1/overlays/official": ["rpi_generic", "rpi_5"],

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { isoUrl } from "../../../../lib/config/machines/boot-images.ts";
 import { parseSchematic, readSchematics } from "../../../../lib/config/machines/schematic.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 const emptyId = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
 

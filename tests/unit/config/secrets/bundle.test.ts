@@ -11,7 +11,7 @@ import {
   readSecretsFile,
 } from "../../../../lib/config/secrets/bundle.ts";
 import { referencesIn } from "../../../../lib/config/secrets/references.ts";
-import { git, project, secretsFile } from "../../../project.ts";
+import { git, project, secretsFile } from "../../../support/project.ts";
 import { encrypted } from "./bundle.fixtures.ts";
 
 describe("reading secrets", () => {

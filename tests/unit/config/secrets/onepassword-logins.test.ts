@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { readReferences } from "../../../../lib/config/secrets/onepassword.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 // This gives the file its own process. Once the SDK has tried the desktop app, it ignores tokens.
 vi.resetModules();

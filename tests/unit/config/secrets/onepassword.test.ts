@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { openSecrets } from "../../../../lib/config/secrets/bundle.ts";
 import { readReferences, signIn } from "../../../../lib/config/secrets/onepassword.ts";
-import { useOnePassword } from "../../../fake-secret-stores.ts";
-import { account, token } from "../../../onepassword-service.ts";
-import { project } from "../../../project.ts";
-import { startSocksProxy } from "../../../proxies.ts";
+import { useOnePassword } from "../../../support/fake-secret-stores.ts";
+import { account, token } from "../../../support/onepassword-service.ts";
+import { project } from "../../../support/project.ts";
+import { startSocksProxy } from "../../../support/proxies.ts";
 
 test("the 1Password SDK connects through the proxy", async () => {
   const refuse = vi.fn(() => undefined);

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { readDocuments } from "../../../../lib/config/apps/documents.ts";
 import { readApps } from "../../../../lib/config/apps/read.ts";
 import { manifestSecretWarnings, plainSecretsIn } from "../../../../lib/config/secrets/warnings.ts";
-import { git, project } from "../../../project.ts";
+import { git, project } from "../../../support/project.ts";
 
 // The last column is the path of the plaintext secret, or undefined if there is none.
 test.each<[string, string, string | undefined]>([

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { stringify } from "yaml";
 import { readStack } from "../../../../lib/config/load.ts";
 import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 
 /** Builds a Kubernetes object. */
 export const object = (apiVersion: string, kind: string, name: string, spec?: object) => ({

@@ -11,7 +11,7 @@ import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts"
 import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
 import { proposeHealthChecks } from "../../../../lib/setup/tuppr.ts";
 import { flattenStrings } from "../../../../lib/util/lines.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, project } from "../../../support/project.ts";
 import { codeBlocks } from "../../docs/pages.ts";
 
 const base = { apiVersion: "apps/v1", kind: "Deployment", expr: "true" };

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createJournal, linkAsLatest } from "../../../../lib/rollout/progress/journal.ts";
 import { initialProgress } from "../../../../lib/rollout/progress/state.ts";
-import { project } from "../../../project.ts";
+import { project } from "../../../support/project.ts";
 
 test.each(["", ".lab"])(
   "the link leads to the newest run's log, with cacheDir '%s'",

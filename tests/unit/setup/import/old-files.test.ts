@@ -6,7 +6,7 @@ import {
   findOldFiles,
   listReusableFiles,
 } from "../../../../lib/setup/import/old-files.ts";
-import { git, project } from "../../../project.ts";
+import { git, project } from "../../../support/project.ts";
 
 const talconfig = (name: string) => `clusterName: ${name}\npatches: ["@./extra/a.yaml"]\n`;
 

@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { encryptPatchSecrets } from "../../../../lib/setup/import/patch-secrets.ts";
 import type { PrivateFile } from "../../../../lib/setup/import/private-values.ts";
-import { useFakeSops } from "../../../fake-secret-stores.ts";
-import { project } from "../../../project.ts";
+import { useFakeSops } from "../../../support/fake-secret-stores.ts";
+import { project } from "../../../support/project.ts";
 
 const reference = "op://home/patches/a";
 const ageKey = (recipient: string) => ({ age: [{ recipient }] });

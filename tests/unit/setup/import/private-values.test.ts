@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readPrivateFiles } from "../../../../lib/setup/import/private-values.ts";
-import { useFakeSops } from "../../../fake-secret-stores.ts";
-import { project } from "../../../project.ts";
+import { useFakeSops } from "../../../support/fake-secret-stores.ts";
+import { project } from "../../../support/project.ts";
 import { encrypted } from "../../config/secrets/bundle.fixtures.ts";
 
 type Files = Record<string, string>;

@@ -10,8 +10,8 @@ import {
 } from "../../../../lib/setup/import/templates.ts";
 import { attempt } from "../../../../lib/util/errors.ts";
 import { packageRoot } from "../../../../lib/util/paths.ts";
-import { useOnePassword } from "../../../fake-secret-stores.ts";
-import { git, project } from "../../../project.ts";
+import { useOnePassword } from "../../../support/fake-secret-stores.ts";
+import { git, project } from "../../../support/project.ts";
 
 type Files = Record<string, string>;
 

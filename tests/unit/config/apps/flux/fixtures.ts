@@ -1,7 +1,7 @@
 /** A git repository with Flux manifests in `apps/` and a project in `talos/`. */
 import { join } from "node:path";
 import { stringify } from "yaml";
-import { git, project } from "../../../../project.ts";
+import { git, project } from "../../../../support/project.ts";
 
 /** File contents by path. `undefined` omits a default file. */
 export type Files = Record<string, string | undefined>;

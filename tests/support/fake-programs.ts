@@ -2,7 +2,7 @@
  * Shell scripts that stand in for SOPS and Pulumi. Each fails unless it gets the arguments and the
  * file that the real program would need, so that a test notices a wrong call.
  */
-import { quote } from "../lab/shell.ts";
+import { quote } from "../../lab/shell.ts";
 
 const orFail = '|| { echo "unexpected call: $*" >&2; exit 1; }';
 

@@ -2,7 +2,7 @@
  * The addresses besides 127.0.0.1 that tests without a lab use, because the ports of Talos and
  * Kubernetes are fixed. Files run in parallel, so each server has its own address.
  *
- * macOS has only the addresses that were added to it. `node tests/loopback.ts` prints this list.
+ * macOS has only the addresses that were added to it. `node tests/support/loopback.ts` prints this list.
  */
 export const loopbackAddresses = {
   silentApiServer: "127.77.0.1",

@@ -3,9 +3,9 @@ import { globSync, symlinkSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import semver from "semver";
-import { programOf, talosctl, toolCache } from "../lab/tools.ts";
-import { arch } from "../lib/setup/tool-releases.ts";
-import { sha256 } from "../lib/util/strings.ts";
+import { programOf, talosctl, toolCache } from "../../lab/tools.ts";
+import { arch } from "../../lib/setup/tool-releases.ts";
+import { sha256 } from "../../lib/util/strings.ts";
 import { project } from "./project.ts";
 import { listen } from "./proxies.ts";
 

@@ -1,6 +1,6 @@
 import { parseAllDocuments } from "yaml";
-import type { Cluster } from "../lib/config/schema.ts";
-import type { Bundle } from "../lib/config/secrets/bundle.ts";
+import type { Cluster } from "../../lib/config/schema.ts";
+import type { Bundle } from "../../lib/config/secrets/bundle.ts";
 import { runTool } from "./programs.ts";
 
 /** Parses a machine config independently of the code under test. */

@@ -1,5 +1,5 @@
 /** Vitest reporters that show a run's progress, and the time that its files took. */
-import { relative } from "node:path";
+import { join, relative } from "node:path";
 import {
   DefaultReporter,
   type Reporter,
@@ -53,7 +53,9 @@ export const durationReporter: Reporter = {
     const files = testModules.toSorted((a, b) => secondsOf(b) - secondsOf(a));
     const rows = files
       .slice(0, shownFiles)
-      .map((file) => row(secondsOf(file), relative(import.meta.dirname, file.moduleId)));
+      .map((file) =>
+        row(secondsOf(file), relative(join(import.meta.dirname, ".."), file.moduleId)),
+      );
     const others = files.slice(shownFiles).map(secondsOf);
     const sum = others.reduce((total, seconds) => total + seconds, 0);
     if (others.length > 0) rows.push(row(sum, `${others.length} other files`));

@@ -1,7 +1,7 @@
 /** Fakes of SOPS and 1Password that give prepared answers. To use keys, see `sops.ts`. */
 import { delimiter, join } from "node:path";
 import { onTestFinished, vi } from "vitest";
-import { writeScript } from "../lab/shell.ts";
+import { writeScript } from "../../lab/shell.ts";
 import { OnePasswordService, token } from "./onepassword-service.ts";
 
 /**

@@ -1,10 +1,10 @@
 /** A user's project with phoebe's package installed, for the benchmarks and the package's tests. */
 import { cpSync, mkdirSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { writeProject } from "../lib/setup/project.ts";
-import { packageRoot } from "../lib/util/paths.ts";
-import manifest from "../package.json" with { type: "json" };
-import { writePackageFiles } from "../scripts/package-files.ts";
+import { writeProject } from "../../lib/setup/project.ts";
+import { packageRoot } from "../../lib/util/paths.ts";
+import manifest from "../../package.json" with { type: "json" };
+import { writePackageFiles } from "../../scripts/package-files.ts";
 
 /**
  * Makes an empty folder the project that `phoebe init` writes, without a stack, and builds the

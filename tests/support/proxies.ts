@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { type Duplex, pipeline } from "node:stream";
 import ipaddr from "ipaddr.js";
 import { onTestFinished } from "vitest";
-import { hostOf } from "../lib/util/address.ts";
+import { hostOf } from "../../lib/util/address.ts";
 
 /** Maps a requested host to a loopback address, or to undefined if it is unreachable. */
 export type Router = (host: string) => string | undefined | Promise<string | undefined>;

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
-import { quote } from "../lab/shell.ts";
+import { quote } from "../../lab/shell.ts";
 import { project } from "./project.ts";
 
 const [sops, keygen] = ["sops", "age-keygen"].map((name) =>

@@ -21,7 +21,7 @@ const inherited = [
   /^(XDG_\w+_HOME|(ASDF|MISE)_\w+_(DIR|PATHS|VERSION))$/,
 ];
 
-const root = resolve(import.meta.dirname, "..");
+const root = resolve(import.meta.dirname, "../..");
 
 /** Returns the variables that replace the user's and the system's git config. */
 function gitVariables(): Record<string, string> {

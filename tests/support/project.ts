@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import { stringify } from "yaml";
-import { toPulumiConfig } from "../lib/config/settings.ts";
+import { toPulumiConfig } from "../../lib/config/settings.ts";
 
 /** The settings of a stack with one control plane node and one worker. */
 export const defaultSettings = {

@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { afterAll, afterEach } from "vitest";
-import { quote, writeScript } from "../lab/shell.ts";
+import { quote, writeScript } from "../../lab/shell.ts";
 
 /** Besides git, these are what the tests' shell scripts use. Every Linux and macOS has them. */
 const allowed = ["git", "sh", "base64", "cat", "env", "grep", "ls", "sed", "tr", "true", "wc"];
