@@ -10,6 +10,14 @@ import { c1, c2, c3, edited, recorded, talos, w1 } from "./replay.ts";
 
 vi.mock("../../../../lib/clients/talos/connection.ts");
 
+test("the servers from DHCP do not include Talos's defaults", async () => {
+  serve(recordedCalls("1.14", "network"));
+  expect(await talos.dhcpServers(c1)).toEqual([
+    { kind: "name server", address: "10.5.0.1", link: "vec0" },
+    { kind: "time server", address: "10.5.0.1", link: "vec0" },
+  ]);
+});
+
 describe.each([
   ["1.13", "v1.13.9", "3.6.0"],
   ["1.14", "v1.14.1", "3.7.0"],

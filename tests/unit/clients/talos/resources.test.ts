@@ -30,14 +30,8 @@ const answersOf = (name: ResourceType) =>
 const names = Object.keys(resourceTypes) as ResourceType[];
 const unrecorded = names.filter((name) => answersOf(name).length === 0);
 
-test("only these types have no recording", () => {
-  expect(unrecorded).toEqual([
-    "nodeips",
-    "pcidevices",
-    "processors",
-    "resolverspecs",
-    "timeserverspecs",
-  ]);
+test("only the types that the recorded virtual machines lack have no recording", () => {
+  expect(unrecorded).toEqual(["pcidevices", "processors"]);
 });
 
 test.each(names.filter((name) => !unrecorded.includes(name)))(
