@@ -29,6 +29,8 @@ export interface Disk {
   readonly id: string;
   readonly dev_path: string;
   readonly size: number;
+  /** The size as talosctl and the plan show it, such as `500 GB`. */
+  readonly pretty_size: string;
   readonly transport?: string;
   readonly model?: string;
   readonly serial?: string;
@@ -242,9 +244,8 @@ function formatStackFile(settings: object, { name, nodes }: NewStack): string {
 }
 
 /** Returns a description such as "Samsung SSD 980, 500 GB". */
-export function describeDisk({ model, size, transport }: Disk): string {
-  const rounded = size < 1e12 ? `${Math.round(size / 1e9)} GB` : `${(size / 1e12).toFixed(1)} TB`;
-  return [model, rounded, transport === "usb" && "USB"].filter(Boolean).join(", ");
+export function describeDisk({ model, pretty_size, transport }: Disk): string {
+  return [model, pretty_size, transport === "usb" && "USB"].filter(Boolean).join(", ");
 }
 
 /** Adds the suggested extensions to the booted image's schematic, which has the board's overlay. */

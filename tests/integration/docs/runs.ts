@@ -56,7 +56,13 @@ async function statusText(sim: Simulation): Promise<string> {
 
 function newMachine(number: number): Machine {
   const [address, mac] = [`192.168.1.1${number}`, `02:00:00:00:00:0${number}`];
-  const disk = { id: "nvme0n1", dev_path: "/dev/nvme0n1", size: 500e9, transport: "nvme" };
+  const disk = {
+    id: "nvme0n1",
+    dev_path: "/dev/nvme0n1",
+    size: 500e9,
+    pretty_size: "500 GB",
+    transport: "nvme",
+  };
   return {
     address,
     mac,

@@ -134,7 +134,16 @@ describe("init", () => {
     platform: "metal",
     image: {},
     extensions: [],
-    disks: [{ id: "sda", dev_path: "/dev/sda", size: 500e9, transport: "sata", volumes }],
+    disks: [
+      {
+        id: "sda",
+        dev_path: "/dev/sda",
+        size: 500e9,
+        pretty_size: "500 GB",
+        transport: "sata",
+        volumes,
+      },
+    ],
   });
 
   test("lists all missing and invalid options at once without a terminal", async () => {

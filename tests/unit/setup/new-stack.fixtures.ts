@@ -4,6 +4,7 @@ export const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
   id,
   dev_path: `/dev/${id}`,
   size: 500e9,
+  pretty_size: "500 GB",
   transport: "nvme",
   serial: `serial-${id}`,
   volumes: [],
