@@ -30,9 +30,9 @@ export interface SettingsSource {
 }
 
 /**
- * Reads a stack's settings with their `secure:` and ESC values. The lab's shell
- * cannot reach the user's Pulumi backend, so the values are saved in `folder`, where other users
- * cannot read them and git ignores them. Values that cannot be read stay encrypted.
+ * Reads a stack's settings with their `secure:` and ESC values. The lab's shell cannot reach the
+ * user's Pulumi backend, so the values are saved in `folder`, where other users cannot read them and
+ * git ignores them. Values that cannot be read stay encrypted.
  */
 export async function readDeclaredSettings(
   folder: string,
