@@ -1,7 +1,7 @@
 /**
  * Records a halt and its revert as the README's animation: `node scripts/record-lab.ts`. It needs
- * tmux, and a shell that points at a new lab. The animation has the terminal's whole screens,
- * unedited, and plays faster than they were recorded.
+ * tmux, and the shell of a new lab. The animation has the terminal's whole screens, unedited, and
+ * plays faster than they were recorded.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
