@@ -79,6 +79,15 @@ describe("a new cluster", () => {
         { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda6") } },
       ],
     ],
+    // Whoever answers at the address chooses these names, and the user runs the command.
+    [
+      { dataPartition: "sda6; id" },
+      [
+        "disk-has-cluster",
+        { advice: { action: "wipe-disk", command: expect.stringContaining("disk 'sda6; id' --") } },
+      ],
+    ],
+    [{ disk: "sdb; id" }, { check: "existing-talos", message: "wipe disk 'sdb; id' --" }],
     [{ bootable: false }, ["installation-interrupted"]],
     [{ talosVersion: "v1.9.0" }, ["disk-has-other-talos", "Talos v1.9.0 cannot join"]],
   ])("sends nothing to a preinstalled machine with %o", async (found, reason) => {
