@@ -109,6 +109,20 @@ describe("a new argument that GRUB ignores", () => {
     },
   );
 
+  test("does not keep a verified node on the image that has halted the rollout", async () => {
+    const sim = await smallCluster({ workers: 2, stack: { schematicId: "iommu" } });
+    sim.cluster.workloads.add("DaemonSet", "driver", {
+      failsOn: ({ image }) => image.schematicId === "other",
+    });
+    sim.wait(30);
+    sim.stack.schematicId = "other";
+    await sim.up();
+    sim.stack.schematicId = "iommu";
+    const revert = await sim.up();
+    expect(upgradedBy(revert)).toContain("c1");
+    await converge(sim, { allow: oneRunNamesOf(revert) });
+  });
+
   test("is neither printed nor stored with a secret value", async () => {
     const sim = await adding("token");
     const refusal = (await sim.up()).error;
