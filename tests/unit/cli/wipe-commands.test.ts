@@ -11,6 +11,7 @@ import { openSelectedStack } from "../../../cli/stack.ts";
 import { resetCluster } from "../../../lib/operations/reset.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
 import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
+import { resubmitSchematics } from "../../../lib/operations/resubmit-schematics.ts";
 import { UserError } from "../../../lib/util/errors.ts";
 import { project } from "../../support/project.ts";
 
@@ -22,6 +23,7 @@ vi.mock("../../../lib/operations/plan-stack.ts");
 vi.mock("../../../lib/operations/reset.ts");
 vi.mock("../../../lib/operations/restore/restore.ts");
 vi.mock("../../../lib/operations/restore/snapshot-file.ts");
+vi.mock("../../../lib/operations/resubmit-schematics.ts", { spy: true });
 vi.mock("../../../lib/rollout/declare.ts", () => ({
   declare: () => ({ nodes: [], cluster: { name: "home", id: "0a1b2c3d", backupDir } }),
 }));
@@ -106,6 +108,19 @@ describe("restore", () => {
   test("replaces a working cluster only with --replace", async () => {
     expect((await requestOfRestore({ yes: true })).replace).toBeFalsy();
     expect((await requestOfRestore({ replace: true })).replace).toBe(true);
+  });
+
+  test("submits the schematics of blank machines, and shows a failure before it asks", async () => {
+    vi.mocked(resubmitSchematics).mockResolvedValue(["Image Factory is down."]);
+    const nodes = [
+      { hostname: "c1", address: "192.0.2.11", partitions: [] },
+      { hostname: "c2", address: "192.0.2.12", partitions: [], installDisk: "/dev/sda" },
+    ];
+    await (await requestOfRestore({ yes: true })).askConsent({ nodes, losses: [], warnings: [] });
+    expect(resubmitSchematics).toHaveBeenCalledWith(expect.anything(), [
+      { type: "install", hostname: "c2" },
+    ]);
+    expect(process.stderr.write).toHaveBeenCalledWith(expect.stringContaining("Factory is down"));
   });
 
   test("does not claim to have restored etcd if it only finished an earlier restore", async () => {
