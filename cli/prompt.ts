@@ -19,6 +19,12 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
   return answer;
 }
 
+/** Whether standard output goes to a file, which includes `/dev/null`. A pipe may end on the screen. */
+function printsToFile(): boolean {
+  const output = fstatSync(process.stdout.fd);
+  return output.isFile() || (output.isCharacterDevice() && !process.stdout.isTTY);
+}
+
 /**
  * Asks the user to confirm the plan on standard output by typing yes. A single key does not
  * confirm, because it may have been typed before the plan appeared.
@@ -26,7 +32,7 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
  * @throws {UserError} At any other answer, without a terminal, or if the plan went to a file.
  */
 export async function askToProceed(question: string): Promise<void> {
-  if (canPrompt() && fstatSync(process.stdout.fd).isFile()) {
+  if (canPrompt() && printsToFile()) {
     throw new UserError(
       "Nothing was changed, because the plan went to a file instead of the screen.\n" +
         "To see the plan and also keep it, pipe the output to tee. To skip the question, add --yes.",

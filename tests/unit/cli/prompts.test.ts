@@ -1,5 +1,5 @@
 import { closeSync, openSync } from "node:fs";
-import { join } from "node:path";
+import { resolve } from "node:path";
 import { PassThrough } from "node:stream";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { promptForConsent } from "../../../cli/consent.ts";
@@ -29,9 +29,9 @@ function fakeStreams({ isTTY }: { isTTY: boolean }) {
 
 afterEach(() => vi.restoreAllMocks());
 
-test("a plan that went to a file cannot be confirmed", async () => {
+test.each(["plan.txt", "/dev/null"])("a plan that went to %s cannot be confirmed", async (file) => {
   fakeStreams({ isTTY: true });
-  const fd = openSync(join(project(), "plan.txt"), "w");
+  const fd = openSync(resolve(project(), file), "w");
   onTestFinished(() => closeSync(fd));
   vi.spyOn(process, "stdout", "get").mockReturnValue({ fd } as never);
   await expect(askToProceed("Apply?")).rejects.toThrow("the plan went to a file");
