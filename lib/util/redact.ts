@@ -225,7 +225,8 @@ function isOccurrenceSecret(spelling: string, text: string, start: number, end: 
     return !/\d\d$/.test(before + spelling.charAt(0)) && !/^\d\d/.test(spelling.at(-1) + after);
   }
   const isQuoted = /["'`]$/.test(before) && after === before.at(-1);
-  const isAssigned = /(: |=)$/.test(before) && /^[\r\n]?$/.test(after);
+  // A value ends with its line, or with its color.
+  const isAssigned = /(: |=)$/.test(before) && ["", "\r", "\n", "\x1b"].includes(text.charAt(end));
   return /\w/.test(spelling) && (isQuoted || isAssigned);
 }
 

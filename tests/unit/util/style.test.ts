@@ -23,6 +23,7 @@ test("the output filter lets every mark through", () => {
 
 test.each([
   screenStyle.good("+ password: hunter"),
+  `${screenStyle.strong("password: hunter")} is wrong`,
   `password: ${screenStyle.danger("hunter")}\n`,
   `"${screenStyle.strong(screenStyle.command("hunter"))}" is wrong`,
 ])("a mark does not hide a short secret from the filter: %j", (text) => {
