@@ -19,7 +19,7 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
   return answer;
 }
 
-/** Whether standard output goes to a file, which includes `/dev/null`. A pipe may end on the screen. */
+/** Whether standard output goes to a file or to `/dev/null`. A pipe may end on the screen. */
 function printsToFile(): boolean {
   const output = fstatSync(process.stdout.fd);
   return output.isFile() || (output.isCharacterDevice() && !process.stdout.isTTY);
