@@ -112,9 +112,10 @@ describe("restore", () => {
 
   test("submits the schematics of blank machines, and shows a failure before it asks", async () => {
     vi.mocked(resubmitSchematics).mockResolvedValue(["Image Factory is down."]);
+    const member = { role: "controlplane" as const, address: "192.0.2.11", partitions: [] };
     const nodes = [
-      { hostname: "c1", address: "192.0.2.11", partitions: [] },
-      { hostname: "c2", address: "192.0.2.12", partitions: [], installDisk: "/dev/sda" },
+      { ...member, hostname: "c1" },
+      { ...member, hostname: "c2", installDisk: "/dev/sda" },
     ];
     await (await requestOfRestore({ yes: true })).askConsent({ nodes, losses: [], warnings: [] });
     expect(resubmitSchematics).toHaveBeenCalledWith(expect.anything(), [
