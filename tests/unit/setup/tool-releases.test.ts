@@ -5,7 +5,8 @@ import { defaultVersions } from "../../../lib/setup/tool-releases.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
 
 test("a project gets the versions that the lab runs", () => {
-  const { talosVersion, kubernetesVersion } = readStackFile(packageRoot, "Pulumi.lab.yaml");
+  // The lab runs this stack too. Users who follow the README have edited Pulumi.lab.yaml.
+  const { talosVersion, kubernetesVersion } = readStackFile(packageRoot, "Pulumi.homelab.yaml");
   expect(defaultVersions).toMatchObject({
     talos: talosVersion,
     kubernetes: kubernetesVersion,
