@@ -98,7 +98,7 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "up":
       return (followUp) => followUp(() => sim.up());
     case "go-back":
-      return canGoBack(sim, remedy) && (() => goBack(sim, remedy));
+      return canGoBack(sim, remedy) && wayToEdit(sim, run, () => goBack(sim, remedy));
     case "pause":
       return nodes.some(({ paused }) => !paused) && setPaused(true);
     case "edit-on-node":
@@ -142,17 +142,23 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
   }
 }
 
+/** Whether a run is another command than `pulumi up`, and so applies no edit. */
+const isOperation = ({ plan }: RunResult) => !plan;
+
+/** Edits the stack. Before an operation is repeated, `pulumi up` has to apply the edit. */
+const wayToEdit =
+  (sim: Simulation, run: RunResult, edit: () => void): Take =>
+  (followUp) => {
+    edit();
+    return isOperation(run) && followUp(() => sim.up());
+  };
+
 function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
   // The stack may be correct already, and not have reached every node: an operation applies no
   // config, and a run may have stopped after its first repair.
-  const isOperation = !run.plan;
   const isUnapplied =
-    sim.cluster.machines.some(runsBadConfig) && (isOperation || run.changes.length > 0);
-  if (!hasBadEdit(sim) && !isUnapplied) return false;
-  return (followUp) => {
-    revertBadEdits(sim);
-    return isOperation && followUp(() => sim.up());
-  };
+    sim.cluster.machines.some(runsBadConfig) && (isOperation(run) || run.changes.length > 0);
+  return (hasBadEdit(sim) || isUnapplied) && wayToEdit(sim, run, () => revertBadEdits(sim));
 }
 
 /** Whether the user gives up on these paused nodes, and removes one instead. */
@@ -336,7 +342,8 @@ export async function runWithAdvice(
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
     // Only an operation follows a correction up with `pulumi up`, which cannot lead back to it.
-    const started = choice.name === "fix" ? within : [...within, choice.name as Action];
+    const isCorrection = ["fix", "go-back"].includes(choice.name);
+    const started = isCorrection ? within : [...within, choice.name as Action];
     await choice.take((next) => runWithAdvice(sim, next, started));
     result = await command();
     const isAttempt = withoutEdit.includes(choice.name as Action);

@@ -73,6 +73,7 @@ const rareScenarios: [number, string][] = [
   [3908000614, "a downgrade past broken kubelets during a restore"],
   [8501001938, "a first config that cuts every control plane node off"],
   [7117001200, "a patch that was rolled back, and a halt that names another node"],
+  [12701000281, "going back from a halt that stops a node's removal"],
   [12701001492, "Longhorn on a node that is cordoned by hand"],
 ];
 
