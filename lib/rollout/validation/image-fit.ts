@@ -44,12 +44,13 @@ export function checkImageFit(
 ): Finding[] {
   const ofFactory = checkFactory(node, machine);
   if (!runsOtherImage(node, machine)) return ofFactory;
-  const schematic = inputs.schematics?.get(machine.schematicId) ?? machine.reportedSchematic ?? "";
+  const running = inputs.schematics?.get(machine.schematicId) ?? machine.reportedSchematic;
+  const schematic = running ?? "";
   return [
     ...ofFactory,
     ...checkOverlay(node, { schematic, architecture: machine.details?.architecture }),
     ...(grubIgnoresSchematic(machine.active)
-      ? checkIgnoredArguments(node, machine, schematic, inputs)
+      ? checkIgnoredArguments(node, machine, running, inputs)
       : checkLinkNames(node, machine, schematic)),
   ];
 }
@@ -108,11 +109,13 @@ function checkFactory(node: NodeSpec, machine: ConfiguredNode): Finding[] {
  * Three cases are refused: the loss of an argument, which going back does not undo, a new argument,
  * for which the node would reboot in vain, and an edit that has the cure but would apply it too
  * late. An argument that has always been missing only gets a warning.
+ *
+ * @param runningSchematic - Undefined if it is unknown. No argument then counts as new.
  */
 function checkIgnoredArguments(
   node: NodeSpec,
   machine: ConfiguredNode,
-  runningSchematic: string,
+  runningSchematic: string | undefined,
   { observed }: PlanInputs,
 ): Finding[] {
   const boot = machine.details?.kernelBoot;
@@ -129,7 +132,7 @@ function checkIgnoredArguments(
   const missing = new Set([...lost, ...missingFrom(boot.commandLine, inSchematic)]);
   if (missing.size === 0) return [];
 
-  const declaredBefore = schematicArgumentsOf(runningSchematic);
+  const declaredBefore = schematicArgumentsOf(runningSchematic ?? node.schematic);
   const isNew = (argument: string) =>
     !declaredBefore.includes(argument) && !mayOutlastUpgrade(argument, image);
   // A revert does not reboot the node in vain: its purpose is to leave the running image.

@@ -236,6 +236,13 @@ describe("an argument that has always been missing", () => {
     expect((await sim.reboot()).outcome).toBe("succeeded");
   });
 
+  test("does not count as new if the node's image does not report its schematic", async () => {
+    const sim = await smallCluster({ stack });
+    rewriteTalos("systemState", (state) => ({ ...state, reportedSchematic: undefined }));
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+  });
+
   test("is in the status until its steps have been followed", async () => {
     const sim = await smallCluster({ stack });
     expect(await problemsInStatus(sim)).toMatch(/iommu=pt.*grubUseUKICmdline/);
