@@ -1,7 +1,7 @@
 /** The time that the probes add to each node's change. */
 import { expect, test } from "vitest";
 import { connectToLab } from "../../lab/connect.ts";
-import { findRequiredProbes } from "../../lib/rollout/probes/probes.ts";
+import { allProbes, findRequiredProbes } from "../../lib/rollout/probes/probes.ts";
 import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 
@@ -17,16 +17,17 @@ test("the probes of a control plane node", async () => {
   const { context, node } = await connectToLab({ folder: lab.folder, stack: "lab", project: root });
   const { active } = await context.talos.configs(node.address);
 
-  // The lab's pods have no network, so there is no test of the pod network.
+  // Without peers, the pod network's probe starts its server on the node itself.
   const probed = { node, config: active, peers: [], isReady: true };
-  const probe = async () => expect(await findRequiredProbes(context, probed, {})).toHaveLength(7);
+  const probe = async () =>
+    expect(await findRequiredProbes(context, probed, {})).toEqual(allProbes);
   const samples: number[] = [];
   for (let round = 0; round < 9; round++) samples.push(await measureSeconds(probe));
 
   // They run twice. The second run is inside minReadySeconds, unless that is shorter. The lab runs
   // no container, so a real node adds the start of a sandbox and one request to a registry.
   const seconds = median(samples);
-  report("all seven probes of one node, in the lab", `${seconds.toFixed(2)} s`);
+  report("all probes of one node, in the lab", `${seconds.toFixed(2)} s`);
   report("  added to a change, at most (minReadySeconds: 0)", `${(2 * seconds).toFixed(2)} s`);
   report(
     "  share of minReadySeconds' default (target: 0.10)",
