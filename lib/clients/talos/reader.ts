@@ -381,7 +381,11 @@ export class TalosReader {
   }
 
   async diskContents(address: string, state: "configured" | "maintenance") {
-    return readDiskContents(await this.#apiFor(state).get(address, "discoveredvolumes"));
+    const [volumes, devices] = await Promise.all([
+      this.#apiFor(state).get(address, "discoveredvolumes"),
+      this.#apiFor(state).get(address, "blockdevices"),
+    ]);
+    return readDiskContents(volumes, devices);
   }
 
   async existingInstallation(address: string) {

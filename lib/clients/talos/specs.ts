@@ -54,18 +54,32 @@ export function describePhysicalDisks(disks: readonly Disk[]): Record<string, st
   );
 }
 
-/** Describes what Talos has found on each disk and partition. */
-export const readDiskContents = (
+/**
+ * Describes what Talos has found on each disk and partition, and adds the partitions that only the
+ * kernel has found. Talos reads no partition table but GPT, and takes a disk with an MBR for blank.
+ */
+export function readDiskContents(
   volumes: readonly Resource<"discoveredvolumes">[],
-): DiskContent[] =>
-  volumes.map(({ metadata, spec }) => ({
+  devices: readonly Resource<"blockdevices">[],
+): DiskContent[] {
+  const placeOf = ({ metadata, spec }: Resource<"discoveredvolumes" | "blockdevices">) => ({
     device: `/dev/${metadata.id}`,
     parent: spec.parent && `/dev/${spec.parent}`,
+  });
+  const discovered = volumes.map(({ metadata, spec }) => ({
+    ...placeOf({ metadata, spec }),
     label: spec.partition_label ?? spec.label,
     format: spec.name,
     uuid: spec.partition_uuid ?? spec.uuid,
     bytes: spec.size,
+    offset: spec.offset,
   }));
+  const ids = new Set(volumes.map(({ metadata }) => metadata.id));
+  const others = devices.filter(
+    ({ metadata, spec }) => spec.type === "partition" && !ids.has(metadata.id),
+  );
+  return [...discovered, ...others.map(placeOf)];
+}
 
 /** Describes the Talos installation on a machine's disk, based on its partition labels. */
 export function readInstallation(
