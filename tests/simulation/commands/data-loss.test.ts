@@ -7,7 +7,7 @@ import { planRemoval } from "../../../lib/operations/remove-node.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { findDataLosses } from "../../../lib/rollout/observe/data/inventory.ts";
 import { consentNameOf } from "../../../lib/rollout/observe/data/loss.ts";
-import { dataPartitionOf } from "../model/files.ts";
+import { dataPartitionOf } from "../model/disks.ts";
 import { noAnswer } from "../model/process.ts";
 import { Simulation } from "../simulation.ts";
 import {
@@ -254,7 +254,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
     const sim = await smallCluster();
     const machine = sim.machine(hostname);
     sim.wipe(hostname);
-    machine.isDataDiskFirst = isDataDiskFirst;
+    if (isDataDiskFirst) machine.disks.rename("sdb", "sda");
     sim.wait(60);
     sim.stack.node(hostname).generation++;
     return { sim, machine, uuid: dataPartitionOf(machine) };
@@ -265,7 +265,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
     sim.stack.node("w1").eraseData = ["/dev/sda1"];
     expectStopped(await sim.up(), [
       "blocked",
-      { check: "disk-data", fact: `${uuid} (4 TB, /dev/sda1, u-media, xfs)` },
+      { check: "disk-data", fact: `${uuid} (17 GB, /dev/sda1, u-media, xfs)` },
     ]);
     sim.stack.node("w1").eraseData = [uuid];
     await converge(sim);
@@ -274,7 +274,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
   test("a reinstall stops if that happens after its plan", async () => {
     const { sim, machine } = await withFailedDisk("w1", false);
     sim.after("PATCH /api/v1/namespaces/kube-system/configmaps/phoebe-node-w1", () =>
-      Object.assign(machine, { isDataDiskFirst: true }),
+      machine.disks.rename("sdb", "sda"),
     );
     expectStopped(await sim.up(), ["exceeds-plan", "its install disk now has"]);
   });
@@ -294,7 +294,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
     const { sim, machine, uuid } = await withFailedDisk("w1", false);
     sim.inject("installFails", "w1");
     await sim.up();
-    machine.isDataDiskFirst = true;
+    machine.disks.rename("sdb", "sda");
     expectStopped(await sim.up(), [
       "blocked",
       { advice: { action: "erase-data", in: "entry", names: [uuid] } },
@@ -314,7 +314,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
 
 test("the preview names the partitions that a new node loses", async () => {
   const sim = await smallCluster();
-  sim.addNode("w2").isDataDiskFirst = true;
+  sim.addNode("w2").disks.rename("sdb", "sda");
   expect(await previewText(sim)).toMatch(/w2.*the installation erases.*u-media/s);
   await converge(sim);
 });

@@ -22,6 +22,7 @@ import {
   throwing,
 } from "../support/helpers.ts";
 import { sampled } from "../support/sample.ts";
+import { on, systemVolume } from "../support/volumes.ts";
 
 function loseQuorum(sim: Simulation): Simulation {
   sim.wipe("c1");
@@ -188,9 +189,10 @@ describe("restore succeeds", () => {
   });
 
   test("by wiping only etcd's partition, if there is one", async () => {
-    const sim = await clusterWithoutQuorum();
+    const patches = [systemVolume("ETCD", on("system_disk"))];
+    const sim = await clusterWithoutQuorum({ patches });
     const volumePaths = ["/var/lib/longhorn/replicas"];
-    Object.assign(sim.machine("c3"), { hasEtcdPartition: true, volumePaths });
+    sim.machine("c3").volumePaths = volumePaths;
     await expectRestored(sim);
     expect(sim.machine("c3").volumePaths).toEqual(volumePaths);
   });

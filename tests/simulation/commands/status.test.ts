@@ -204,7 +204,7 @@ test("the only etcd member's own error is quoted", async () => {
 
 test("a system disk that is not the declared one is named, without affecting the verdict", async () => {
   const sim = await smallCluster();
-  sim.machine("w1").systemDisk = "mmcblk0";
+  sim.machine("w1").disks.rename("sda", "mmcblk0");
   expect(await statusOf(sim)).toMatchObject({
     verdict: "as declared",
     nodes: [

@@ -3,7 +3,7 @@
  * stack, and runs what is left to do. That may stop, but only with a step that works.
  */
 
-import { dataPartitionOf } from "../model/files.ts";
+import { dataPartitionOf } from "../model/disks.ts";
 import type { Machine } from "../model/machine.ts";
 import type { PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";

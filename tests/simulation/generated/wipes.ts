@@ -5,7 +5,7 @@
 
 import type { StopCode } from "../../../lib/rollout/stop/catalog.ts";
 import { UserError } from "../../../lib/util/errors.ts";
-import { dataPartitionOf } from "../model/files.ts";
+import { dataPartitionOf } from "../model/disks.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
 import { actionsOf, codesOf } from "../support/stops.ts";
@@ -25,7 +25,7 @@ export async function prepareWipe(sim: Simulation, wipe: Wipe): Promise<Command 
   const { hostname } = node;
   const loseDisk = (machine: Machine) => {
     sim.wipe(machine.hostname);
-    machine.isDataDiskFirst = wipe.renamesDisks;
+    if (wipe.renamesDisks) machine.disks.rename("sdb", "sda");
   };
   const keepsEtcdMember = sim.stack.nodes.some(
     (other) => other !== node && sim.cluster.memberOf(sim.machine(other.hostname)),
@@ -148,7 +148,8 @@ function addVolume(sim: Simulation, { kind, nodes }: Volume, first: number): voi
   if (!machine) return;
   if (kind === "detached" && storage.kind === "longhorn") storage.addDetached(name, machines);
   else if (kind === "local") storage.addLocal(name, machine);
-  else if (kind === "onSecondDisk") machine.volumePaths.push(`/var/mnt/media/${name}`);
+  else if (kind === "onSecondDisk" && machine.disks.find("u-media"))
+    machine.volumePaths.push(`/var/mnt/media/${name}`);
   else machine.volumePaths.push(`/var/lib/${name}/pool`);
 }
 

@@ -49,6 +49,11 @@ export class Controllers {
     this.#run("k8s.NodeApplyController", isOutage && "error getting node: connection refused");
     const hiccups = faults.has("controllerHiccup") && now - faultedAt < 10;
     this.#run("network.RouteSpecController", hiccups && "netlink receive: file exists");
+
+    const { absentDevice } = this.#machine.volumes;
+    const noDevice = "error resolving device path: no such file or directory";
+    const error = !!absentDevice && `error processing user disk ${absentDevice}: ${noDevice}`;
+    this.#run("block.UserDiskConfigController", error);
   }
 
   /** Returns whether the controller has run without an error. */

@@ -1,5 +1,5 @@
 /** The files on a fake machine, as Talos lists them. */
-import type { DiskContent, FileEntry } from "../../../lib/clients/talos/api.ts";
+import type { FileEntry } from "../../../lib/clients/talos/api.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
@@ -26,8 +26,7 @@ function filesOf({ storage }: Cluster, machine: Machine): string[] {
 
 /** The entries of a directory. Undefined if it does not exist. */
 export function listFiles(cluster: Cluster, machine: Machine, path: string) {
-  const isMounted = machine.runsServices || !!machine.bootConfig?.breaks.boot;
-  if (!isMounted) return path === "/var" ? [] : undefined;
+  if (!machine.hasMountedVar) return path === "/var" ? [] : undefined;
   const below = filesOf(cluster, machine).filter((file) => file.startsWith(`${path}/`));
   const entries = new Map<string, FileEntry>();
   for (const file of below) {
@@ -43,17 +42,4 @@ export function diskUsage(cluster: Cluster, machine: Machine, path: string): num
   const files = filesOf(cluster, machine).filter((file) => `${file}/`.startsWith(`${path}/`));
   if (files.length === 0) throw new ClientError("unavailable", `lstat ${path}: no such file`);
   return fileBytes * files.length;
-}
-
-/** The UUID of the partition on a machine's second disk. */
-export const dataPartitionOf = ({ hostname }: Machine) => `uuid-of-${hostname}-media`;
-
-/** The partition on a machine's second disk. Those of Talos are left out. */
-export function diskContentsOf(machine: Machine): DiskContent[] {
-  const parent = machine.isDataDiskFirst ? "/dev/sda" : "/dev/sdb";
-  const partition = { label: "u-media", format: "xfs", uuid: dataPartitionOf(machine) };
-  return [
-    { device: parent, format: "gpt" },
-    { device: `${parent}1`, parent, ...partition, bytes: 4e12 },
-  ];
 }

@@ -6,11 +6,13 @@ import { ClientError } from "../../../lib/util/errors.ts";
 import { isOlder } from "../../../lib/util/versions.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
+import { Disks, pathOf } from "./disks.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-config.ts";
 import { Network } from "./network.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
+import { Volumes } from "./volumes.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
 export type Stage =
@@ -108,8 +110,6 @@ export class Machine {
   bootedAt = 0;
   /** The running Talos image. */
   image: Image;
-  /** The Talos image on the disk. */
-  installed: Image | undefined;
   architecture: "amd64" | "arm64" = "amd64";
   bootloader: "grub" | "sd-boot" = "grub";
   /** The arguments of the running kernel, besides Talos's defaults. */
@@ -118,8 +118,8 @@ export class Machine {
   grubArguments: string[] | undefined;
   /** Counts the upgrades that were installed. */
   installations = 0;
-  /** The disk that `installed` is on. Talos stays there, whichever disk a config names. */
-  systemDisk = "sda";
+  readonly disks: Disks;
+  readonly volumes: Volumes;
   /** The config in use. Undefined in maintenance mode. */
   active: MachineConfig | undefined;
   /** The config on the disk, which the next boot uses. */
@@ -140,10 +140,6 @@ export class Machine {
   hasServingCertificate = false;
   /** Whether Talos has chosen an address for the kubelet. The choice lasts until the next boot. */
   hasChosenNodeIp = false;
-  hasDataDisk = true;
-  /** Whether the second disk is /dev/sda, as after the system disk has failed. */
-  isDataDiskFirst = false;
-  hasEtcdPartition = false;
   /** The directories that hold data. Those in /var/mnt/media are on the second disk. */
   volumePaths: string[] = [];
   /** The `volumePaths` that an accepted reset is about to destroy. */
@@ -192,6 +188,7 @@ export class Machine {
   readonly #images = new Set<string>();
   readonly #specs: { kubelet?: string; pods?: string } = {};
   #nextStage: Timer | undefined;
+  #installed: Image | undefined;
 
   constructor(cluster: Cluster, hostname: string, address: string, image: Image) {
     const lagging = <T>(value: T) => new Lagging(value, cluster.scheduler, cluster.reconcile);
@@ -199,6 +196,8 @@ export class Machine {
     this.hostname = hostname;
     this.address = address;
     this.image = image;
+    this.disks = new Disks(hostname, () => this.retryVolumes());
+    this.volumes = new Volumes(cluster, this.disks);
     this.controllers = new Controllers(cluster, this);
     this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
     this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
@@ -210,6 +209,38 @@ export class Machine {
     this.reportsPendingCertificate = lagging(false);
     this.mayJoinEtcd = lagging(false);
     this.replicaSynced = lagging(false);
+  }
+
+  /** The Talos image on the disk. Setting it writes or erases Talos's partitions, if necessary. */
+  get installed(): Image | undefined {
+    return this.#installed;
+  }
+
+  set installed(image: Image | undefined) {
+    this.#installed = image;
+    if (!image) this.disks.eraseTalos();
+    else if (!this.disks.system) this.disks.installTalos(this.disks.get("system"));
+  }
+
+  /** False while the fault `losesDiskOnReboot` hides a disk. */
+  get hasDataDisk(): boolean {
+    return !this.disks.missing;
+  }
+
+  /** Whether its boot cannot go on until a volume is ready. Its API answers meanwhile. */
+  get awaitsVolume(): boolean {
+    return this.stage === "booting" && this.volumes.holdsBoot;
+  }
+
+  get hasMountedVar(): boolean {
+    const isHeld = this.awaitsVolume || !!this.bootConfig?.breaks.boot;
+    return this.runsServices || (isHeld && this.volumes.isReady("EPHEMERAL"));
+  }
+
+  /** The disk that a config would install Talos on. */
+  installDiskFor({ machine }: MachineConfig) {
+    const { all } = this.disks;
+    return all.find((disk) => pathOf(disk) === machine.install.disk) ?? this.disks.get("system");
   }
 
   get bootId(): string {
@@ -283,7 +314,7 @@ export class Machine {
     const { renderedPods } = this.controllers;
     const isStuck = active?.cannotRenderPods || renderedPods !== this.reconciledConfig.value;
     const lacksPods = this.isControlPlane && isStuck && renderedPods?.breaks.apiServer !== false;
-    return !!(crashes || lacksPods || bootConfig?.breaks.boot);
+    return !!(crashes || lacksPods || bootConfig?.breaks.boot || this.awaitsVolume);
   }
 
   /** What its image or its config breaks, now or soon. */
@@ -404,7 +435,8 @@ export class Machine {
 
   #trackHealth(): void {
     const [pods, config] = [this.staticPodConfig.value, this.reconciledConfig.value];
-    const isIntact = this.hasDataDisk && !this.isBrokenByConfig && !config?.isIneffective;
+    const hasVolumes = this.hasDataDisk && !this.volumes.hasFailure;
+    const isIntact = hasVolumes && !this.isBrokenByConfig && !config?.isIneffective;
     const isCurrent = !this.isControlPlane || pods?.specs.pods === config?.specs.pods;
     const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
     const { now } = this.#cluster.scheduler;
@@ -452,8 +484,10 @@ export class Machine {
   #install(): void {
     this.#enter("installing", 6, () => {
       if (this.#cluster.strikes("installFails", this)) return this.#install();
-      if (this.isDataDiskFirst) this.#destroy(["u-media"]);
-      this.isDataDiskFirst = false;
+      const disk = this.installDiskFor(this.active as MachineConfig);
+      this.volumes.onWrite("Talos", disk);
+      if (disk === this.disks.find("u-media")?.disk) this.#destroy(["u-media"]);
+      this.disks.installTalos(disk);
       this.installed = parseInstaller(this.active?.machine.install.image);
       this.grubArguments = grubArgumentsFor(this.active, this.kernelArguments, true);
       this.reboot();
@@ -473,7 +507,7 @@ export class Machine {
     this.#cancelTry();
     this.persisted = config;
     this.reportsPersisted = true;
-    if (mode === "no-reboot") this.active = config;
+    if (mode === "no-reboot") this.#activate(config);
     this.#cluster.reconcile();
   }
 
@@ -481,13 +515,33 @@ export class Machine {
   try(config: MachineConfig, seconds: number): void {
     const previous = this.active;
     this.#cancelTry();
-    this.active = config;
+    this.#activate(config);
     this.pendingTry = this.#cluster.scheduler.after(seconds, () => {
       this.pendingTry = undefined;
-      this.active = previous;
+      this.#activate(previous);
       this.#cluster.reconcile();
     });
     this.#cluster.reconcile();
+  }
+
+  #activate(config: MachineConfig | undefined): void {
+    this.active = config;
+    this.volumes.follow(config);
+    this.#continueBoot();
+  }
+
+  /** Lets Talos try its volumes again, after a disk or the key server has come or gone. */
+  retryVolumes(): void {
+    const isOn = this.stage === "down" && !this.#nextStage && !this.faults.has("powerOff");
+    if (isOn && this.volumes.stateError) this.powerCycle();
+    this.volumes.retry();
+    this.#continueBoot();
+  }
+
+  #continueBoot(): void {
+    const isHeld = this.volumes.holdsBoot || this.bootConfig?.breaks.boot;
+    if (this.stage === "booting" && !this.#nextStage && !isHeld)
+      this.#enter("booting", 2, () => this.#enter("running"));
   }
 
   reboot(): void {
@@ -497,12 +551,13 @@ export class Machine {
   reset(labels: readonly string[]): void {
     this.doomedPaths = this.pathsDestroyedBy(labels);
     this.#enter("resetting", 3, () => {
+      const etcdVolume = this.disks.find("ETCD") ? "ETCD" : "EPHEMERAL";
       this.#destroy(labels);
       if (labels.includes("STATE")) {
         this.persisted = undefined;
         this.joinedSince = Infinity;
       }
-      if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) {
+      if (labels.includes(etcdVolume)) {
         this.etcdData = undefined;
         if (this.isControlPlane) this.joinedSince = Infinity;
       }
@@ -523,6 +578,7 @@ export class Machine {
   #destroy(labels: readonly string[]): void {
     const destroyed = this.pathsDestroyedBy(labels);
     this.volumePaths = this.volumePaths.filter((path) => !destroyed.includes(path));
+    for (const label of labels) this.volumes.wipe(label);
     if (!labels.includes("EPHEMERAL")) return;
     this.erasures++;
     this.#images.clear();
@@ -536,6 +592,7 @@ export class Machine {
       this.diskLostAt = this.#cluster.scheduler.now;
       this.installed = undefined;
     }
+    for (const label of ["STATE", "EPHEMERAL", "ETCD"]) this.volumes.wipe(label);
     this.persisted = undefined;
     this.etcdData = undefined;
     this.#images.clear();
@@ -549,6 +606,7 @@ export class Machine {
     this.#cancelTry();
     this.isBootstrapping = false;
     this.doomedPaths = [];
+    this.volumes.stop();
     this.#enter("down", this.#cluster.rebootSeconds, () => {
       if (!this.faults.has("powerOff") && !this.#cluster.strikes("hangsOnReboot", this))
         this.boot();
@@ -558,6 +616,13 @@ export class Machine {
   boot(): void {
     if (!this.installed) this.persisted = undefined;
     this.boots++;
+    this.disks.detect(this.#cluster.strikes("losesDiskOnReboot", this));
+    this.volumes.boot(this.persisted);
+    if (this.volumes.stateError) {
+      this.#cluster.trace(`${this.hostname} cannot open STATE: ${this.volumes.stateError}`);
+      this.#enter("down");
+      return;
+    }
     this.mtu = 1500;
     this.bootedAt = this.#cluster.scheduler.now;
     this.image = this.installed ?? this.image;
@@ -566,10 +631,9 @@ export class Machine {
     this.active = this.persisted;
     this.bootConfig = this.persisted;
     this.reportsPersisted = false;
-    this.hasDataDisk = !this.#cluster.strikes("losesDiskOnReboot", this);
 
     if (!this.active) this.#enter("maintenance");
-    else if (this.active.breaks.boot) this.#enter("booting");
+    else if (this.active.breaks.boot || this.volumes.holdsBoot) this.#enter("booting");
     else this.#enter("booting", 2, () => this.#enter("running"));
   }
 

@@ -13,7 +13,8 @@ import type {
 import type { OsSettingKind } from "../../../lib/clients/talos/diagnostics.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
-import { diskContentsOf, diskUsage, listFiles } from "./files.ts";
+import { blockDeviceOf, contentsOf, pathOf } from "./disks.ts";
+import { diskUsage, listFiles } from "./files.ts";
 import { type Machine, parseInstaller } from "./machine.ts";
 import {
   controlPlaneImages,
@@ -186,20 +187,21 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   disks(address: string) {
-    return this.query("disks", address, ({ hasDataDisk }) => ({
-      system: "/dev/sda",
-      ...(hasDataDisk && { data: "/dev/sdb" }),
-    }));
+    return this.query("disks", address, ({ disks }) =>
+      Object.fromEntries(disks.all.map((disk) => [disk.serial, pathOf(disk)])),
+    );
   }
 
   systemDisk(address: string) {
-    return this.query("systemDisk", address, ({ systemDisk }) => ({
-      dev_path: `/dev/${systemDisk}`,
-    }));
+    return this.query(
+      "systemDisk",
+      address,
+      ({ disks: { system } }) => system && blockDeviceOf(system),
+    );
   }
 
   partitions(address: string) {
-    return this.query("partitions", address, status.partitionsOf);
+    return this.query("partitions", address, ({ volumes }) => volumes.partitions);
   }
 
   listFiles(address: string, path: string) {
@@ -253,8 +255,7 @@ class FakeTalosQueries implements TalosQueries {
   /** Whether etcd's data directory has content. It looks empty until its partition is mounted. */
   hasEtcdData(address: string) {
     return this.query("hasEtcdData", address, (machine) => {
-      const isMounted = machine.runsServices || !!machine.bootConfig?.breaks.boot;
-      return isMounted && machine.etcdData !== undefined;
+      return machine.hasMountedVar && machine.etcdData !== undefined;
     });
   }
 
@@ -302,10 +303,10 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   osSettings(address: string, kinds: OsSettingKind[]) {
-    return this.query("osSettings", address, ({ reconciledConfig }) => {
-      const { volumes, modules, sysctls } = status.osSettingsOf(reconciledConfig.value);
+    return this.query("osSettings", address, (machine) => {
+      const { modules, sysctls } = status.osSettingsOf(machine.reconciledConfig.value);
       return {
-        ...(kinds.includes("volume") && { volumes }),
+        ...(kinds.includes("volume") && { volumes: status.volumesOf(machine) }),
         ...(kinds.includes("module") && { modules }),
         ...(kinds.includes("sysctl") && { sysctls }),
       };
@@ -342,7 +343,9 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   diskContents(address: string, state: "configured" | "maintenance") {
-    return this.#queryIn(state, "diskContents", address, diskContentsOf);
+    return this.#queryIn(state, "diskContents", address, ({ disks }) =>
+      disks.all.flatMap(contentsOf),
+    );
   }
 
   machineFacts(address: string) {
@@ -360,22 +363,18 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   blockDevices(address: string, state: "configured" | "maintenance") {
-    return this.#queryIn(state, "blockDevices", address, ({ systemDisk }) =>
-      [...new Set([systemDisk, "sda", "sdb"])].sort().map((name) => ({
-        dev_path: `/dev/${name}`,
-        transport: "sata",
-        size: 64 * 2 ** 30,
-        pretty_size: "69 GB",
-        model: "QEMU HARDDISK",
-      })),
+    return this.#queryIn(state, "blockDevices", address, ({ disks }) =>
+      disks.all.map(blockDeviceOf),
     );
   }
 
   existingInstallation(address: string) {
     return this.process.call(this.callName("existingInstallation", address), () => {
-      const { installed, etcdData, systemDisk } = this.connectInsecurely(address);
-      const dataPartition = etcdData && "sda6";
-      return installed && { ...installed, disk: systemDisk, dataPartition, bootable: true };
+      const { installed, disks } = this.connectInsecurely(address);
+      const data = disks.find("EPHEMERAL") ?? disks.find("ETCD");
+      const dataPartition = data && pathOf(data.disk, data.partition).replace("/dev/", "");
+      const disk = disks.system?.name ?? "";
+      return installed && { ...installed, disk, dataPartition, bootable: true };
     });
   }
 }
@@ -411,13 +410,13 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   applyConfig(address: string, text: string, options: ApplyOptions) {
     const config = parseConfig(text);
     if ("dryRun" in options && options.dryRun)
-      return this.query("dryRun", address, ({ image }) => validate(config, image));
+      return this.query("dryRun", address, (machine) => validateOn(machine, config));
 
     const call = `${this.callName("applyConfig", address)} ${options.mode}`;
     const connect = () =>
       options.mode === "maintenance" ? this.connectInsecurely(address) : this.connect(address);
     return this.#change(call, connect, (machine) => {
-      validate(config, machine.image);
+      validateOn(machine, config);
       if (options.mode === "maintenance") {
         this.#oracle.onInstall(this.process, machine, config);
         return machine.configure(config);
@@ -590,6 +589,13 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
       cluster.kubeProxyVersion = to;
     });
   }
+}
+
+/** Rejects a config that is invalid, or does not fit the machine's volumes. */
+function validateOn({ image, volumes }: Machine, config: MachineConfig): void {
+  validate(config, image);
+  const rejection = volumes.rejectionOf(config);
+  if (rejection) throw new ClientError("rejected", rejection);
 }
 
 /** Rejects an invalid config. As in Talos, the error quotes the config, including a secret. */

@@ -3,7 +3,6 @@ import type {
   MachineConfigs,
   MachineFacts,
   MachineStatus,
-  Partition,
   Service,
   StaticPod,
 } from "../../../lib/clients/talos/api.ts";
@@ -202,22 +201,12 @@ export function diagnosticsOf(machine: Machine): ComponentError[] {
   ].filter((found) => found !== false);
 }
 
-/** The status of a config's volumes, kernel modules and sysctls. */
+/** The status of a config's kernel modules and sysctls. */
 export function osSettingsOf(config: MachineConfig | undefined): OsSettingsStatus {
   const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
   const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
-  const failed = { phase: "failed", error: "no disks matched selector for volume" };
-  const full = { phase: "failed", error: "no disks matched for volume: 1 have not enough space" };
-  const ephemeral = config?.ofKind("VolumeConfig").find(({ name }) => name === "EPHEMERAL");
-  const lacksRoom = (provisioning: Json) =>
-    provisioning?.diskSelector?.match === "system_disk" && !ephemeral?.provisioning;
-  const volumes = (config?.ofKind("UserVolumeConfig") ?? []).map(({ name, provisioning }) => [
-    `u-${name}`,
-    name === "unmatched" ? failed : lacksRoom(provisioning) ? full : { phase: "ready" },
-  ]);
   const file = "/proc/sys/vm/unknown";
   return {
-    volumes: Object.fromEntries(volumes),
     modules: {
       loaded: modules.filter((name) => name !== "unknown"),
       errors: modules.includes("unknown") ? { unknown: "module not found" } : {},
@@ -231,16 +220,9 @@ export function osSettingsOf(config: MachineConfig | undefined): OsSettingsStatu
   };
 }
 
-/** A machine's partitions. Every machine has a user volume on a second disk. */
-export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
-  return [
-    { label: "STATE", device: "/dev/sda3" },
-    { label: "EPHEMERAL", device: "/dev/sda4", mountPath: "/var" },
-    ...(hasEtcdPartition
-      ? [{ label: "ETCD", device: "/dev/sda5", mountPath: "/var/lib/etcd" }]
-      : []),
-    { label: "u-media", device: "/dev/sdb1", mountPath: "/var/mnt/media" },
-  ];
+/** A machine's volumes. It takes Talos a moment to act on a new config. */
+export function volumesOf({ volumes, reconciledConfig: { value }, active }: Machine) {
+  return value && value !== active ? volumes.earlierStatuses : volumes.statuses;
 }
 
 /** What a machine reports in maintenance mode. */

@@ -34,12 +34,16 @@ function edited(before: readonly Patch[], after: readonly Patch[]): Simulation {
 }
 
 describe("the install disk", () => {
+  function moveTalosToCard(sim: Simulation): void {
+    sim.machine("c1").disks.rename("sda", "mmcblk0");
+    sim.machine("c1").disks.add("sda");
+  }
   const install = (fields: object) => ({ machine: { install: fields } });
 
   test("a machine that has Talos on another disk is not configured", async () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.preinstallTalos("c1", "v1.14.1");
-    sim.machine("c1").systemDisk = "mmcblk0";
+    moveTalosToCard(sim);
     expectStopped(await sim.up(), {
       check: "existing-talos",
       message: /already on \/dev\/mmcblk0.*set installDisk: \/dev\/mmcblk0/,
@@ -50,7 +54,7 @@ describe("the install disk", () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.after("blockDevices", () => {
       sim.preinstallTalos("c1", "v1.14.1");
-      sim.machine("c1").systemDisk = "mmcblk0";
+      moveTalosToCard(sim);
     });
     expectStopped(await sim.up(), ["refused", { check: "existing-talos" }]);
   });
