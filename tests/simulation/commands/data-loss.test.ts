@@ -265,7 +265,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
     sim.stack.node("w1").eraseData = ["/dev/sda1"];
     expectStopped(await sim.up(), [
       "blocked",
-      { check: "disk-data", fact: `${uuid} (17 GB, /dev/sda1, u-media, xfs)` },
+      { check: "disk-data", fact: `${uuid} (17.2 GB, /dev/sda1, u-media, xfs)` },
     ]);
     sim.stack.node("w1").eraseData = [uuid];
     await converge(sim);

@@ -42,7 +42,7 @@ test("a health check that fails just before a change does not prevent its rollba
 
 test("a volume that fails with its old and its new config fails the edit, but not its revert", async () => {
   const sim = await smallCluster({ patches: ["unmatchedVolume"] });
-  const provisioning = { diskSelector: { match: "disk.size > 1u" } };
+  const provisioning = { diskSelector: { match: "disk.size < 1u" } };
   const edit = {
     apiVersion: "v1alpha1",
     kind: "UserVolumeConfig",
