@@ -76,7 +76,7 @@ describe("a new cluster", () => {
       { dataPartition: "sda6" },
       [
         "disk-has-cluster",
-        { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda6") } },
+        { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda5") } },
       ],
     ],
     // Whoever answers at the address chooses these names, and the user runs the command.
@@ -367,7 +367,7 @@ describe("a new control plane node is not installed", () => {
       {
         advice: {
           action: "wipe-disk",
-          command: expect.stringMatching(/wipe disk sda6 .*--drop-partition/),
+          command: expect.stringMatching(/wipe disk sda5 .*--drop-partition/),
         },
       },
     ]);
