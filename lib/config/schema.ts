@@ -131,8 +131,8 @@ const nodeSchema = z.strictObject(
       })
       .optional()
       .describe(
-        "The partitions on `installDisk`, besides Talos's own, that phoebe may erase when it " +
-          "reinstalls the node. List the IDs that the preview shows.",
+        "The partitions, besides Talos's own, that may be erased when the node is reinstalled or " +
+          "gets a new volume. List the IDs that the preview shows.",
       ),
     talosVersion: stringMatching(
       versionPattern,

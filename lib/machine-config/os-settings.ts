@@ -3,11 +3,16 @@
  * accepts these settings even if it cannot carry them out, so phoebe checks that they took effect.
  */
 import { isDeepStrictEqual } from "node:util";
-import type { OsSettingKind, OsSettingsStatus } from "../clients/talos/diagnostics.ts";
+import type {
+  OsSettingKind,
+  OsSettingsStatus,
+  VolumeStatus,
+} from "../clients/talos/diagnostics.ts";
 import { valueAt } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
-import { declaredVolumes, volumeIdOf, volumeKeysIn } from "./volumes.ts";
+import { legacyVolumesIn } from "./volume-layout.ts";
+import { declaredVolumes, slotOf, volumeIdOf, volumeKeysIn } from "./volumes.ts";
 
 /** A setting that Talos accepted but has not carried out. */
 export interface IneffectiveSetting {
@@ -57,18 +62,51 @@ export function changedOsSettings(beforeConfig: string, afterConfig: string): st
     .map(({ id }) => id);
 }
 
-/** Lists the settings that are not in effect. Kinds that `status` lacks are skipped. */
+/** The ID of a volume as a setting, such as `volume u-data`. */
+export const settingIdOf = (volume: string) => `volume ${volume}`;
+
+export const isVolumeSetting = (id = "") => id.startsWith(settingIdOf(""));
+
+/**
+ * Lists the settings that are not in effect, and any other volume that has failed, such as
+ * EPHEMERAL. Kinds that `status` lacks are skipped.
+ */
 export function findIneffectiveSettings(
   machineConfig: string,
   status: OsSettingsStatus,
 ): IneffectiveSetting[] {
   const documents = documentsIn(machineConfig);
-  return osSettingsIn(documents).flatMap((setting) => {
+  const declared = osSettingsIn(documents);
+  const others = findFailedVolumes(status).filter(({ id }) => !declared.some((s) => s.id === id));
+  const ineffective = declared.flatMap((setting) => {
     const problem = findProblem(setting, status, documents);
     if (!problem) return [];
     return [{ id: setting.id, error: problem.reason, isPermanent: problem.isPermanent }];
   });
+  return [...others, ...ineffective];
 }
+
+/**
+ * The errors of a volume that only another config or a change to its disk can end.
+ *
+ * @see internal/volumes in Talos's controllers/block
+ */
+const lastingErrors = [
+  /type mismatch|filesystem not found|no encryption config provided/,
+  /error evaluating|multiple disks matched|failed to create encryption handler/,
+];
+/** The errors of a volume that finds no disk. They end if a disk appears. */
+const lacksDisk = /no disks matched (selector|for volume.* 0 have other issues)/;
+
+/** Lists the volumes that Talos reports as failed, whether or not a config declares them. */
+export const findFailedVolumes = ({ volumes = {} }: OsSettingsStatus): IneffectiveSetting[] =>
+  Object.entries(volumes)
+    .filter(([, { phase }]) => phase === "failed")
+    .map(([key, { error = "it has failed" }]) => ({
+      id: settingIdOf(key),
+      error,
+      isPermanent: lastingErrors.some((pattern) => pattern.test(error)),
+    }));
 
 function findProblem(setting: OsSetting, status: OsSettingsStatus, documents: Documents): Problem {
   if (setting.kind === "sysctl") return parameterProblem(setting, status);
@@ -99,16 +137,18 @@ function volumeProblem(
   documents: Documents,
 ): Problem {
   if (!volumes) return undefined;
-  const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
+  const { phase, error } = volumes[key] ?? { phase: "not reported yet" };
   if (phase === "ready") return undefined;
 
-  // Only a selector that matches no disk is permanent, because Talos retries other errors. Even
-  // that can resolve itself if the config creates a RAID array or logical volume, which appears as
-  // a disk later.
+  // A RAID array or a logical volume of the config appears as a disk later.
   const createsDisks = readAll(documents, "virtualDisks").length > 0;
-  const isPermanent =
-    phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
-  return { reason: error || `it is ${phase}`, isPermanent };
+  const cannotClear = ({ error = "" }: VolumeStatus) =>
+    [...lastingErrors, ...(createsDisks ? [] : [lacksDisk])].some((each) => each.test(error));
+  // Talos creates its volumes one after the other, so a failed volume holds up the later ones.
+  const [obstacle] = Object.entries(volumes).find(([, each]) => cannotClear(each)) ?? [];
+  if (phase === "waiting" && obstacle)
+    return { reason: `it waits for the volume ${obstacle}, which has failed`, isPermanent: true };
+  return { reason: error || `it is ${phase}`, isPermanent: cannotClear({ phase, error }) };
 }
 
 /**
@@ -149,22 +189,21 @@ export function osSettingsIn(documents: Documents): OsSetting[] {
 }
 
 function volumesIn(documents: Documents): OsSetting[] {
-  return declaredVolumes.flatMap((name) =>
-    [...readByDocument(documents, name)].map(([documentId, value]): OsSetting => {
-      const key = volumeIdOf(documentId);
-      return { kind: "volume", id: `volume ${key}`, key, value };
-    }),
+  const ofDocuments = declaredVolumes.flatMap((name) =>
+    [...readByDocument(documents, name)].map(([id, value]) => ({ key: volumeIdOf(id), value })),
   );
+  const legacy = legacyVolumesIn(documents).map((value) => ({ key: value.id, value }));
+  return [...ofDocuments, ...legacy].map((each) => ({
+    kind: "volume",
+    id: settingIdOf(each.key),
+    ...each,
+  }));
 }
 
-/** The ID of the setting that holds a volume's encryption keys. */
-export const encryptionKeysIdOf = (volume: string) => `encryption keys of ${volume}`;
-
 function keysIn(documents: Documents): OsSetting[] {
-  return [...volumeKeysIn(documents)].map(([documentId, value]) => {
-    const key = volumeIdOf(documentId);
-    const slots = value.map((entry) => Number(valueAt(entry, "slot") ?? 0));
-    return { kind: "volume", id: encryptionKeysIdOf(key), key, value, slots };
+  return [...volumeKeysIn(documents)].map(([key, value]) => {
+    const slots = value.map(slotOf);
+    return { kind: "volume", id: `encryption keys of ${key}`, key, value, slots };
   });
 }
 

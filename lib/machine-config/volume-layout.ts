@@ -1,59 +1,140 @@
 /**
- * Reads the volumes that Talos creates on a new node. It creates its own first, and EPHEMERAL takes
- * all the space that it may.
+ * Reads the volumes that a machine config asks for, with Talos's defaults.
  *
- * @see internal/volumes in Talos's controllers/block
+ * @see internal/volumes/volumeconfig and user_disk_config.go in Talos's controllers/block
  */
+
+import { isDeepStrictEqual } from "node:util";
+import { memoize } from "../util/memoize.ts";
 import { valueAt } from "../util/values.ts";
 import { bytesOf } from "./install-disk.ts";
 import { documentsIn } from "./parse.ts";
-import { readByDocument } from "./read.ts";
-import { volumeIdOf } from "./volumes.ts";
+import { type Documents, readAll, readByDocument } from "./read.ts";
+import type { SettingName } from "./settings.ts";
+import { encryptionsIn, volumeIdOf } from "./volumes.ts";
 
-/** A volume that needs a partition or a disk. */
+/** A volume that Talos looks for at each boot, and creates if it finds none. */
 export interface WantedVolume {
-  /** Its partition's label, such as `u-data` or `EPHEMERAL`. */
+  /** Talos's ID, such as `u-data` or `EPHEMERAL`, which is also the label of its partition. */
   readonly id: string;
-  /** A CEL expression. */
+  /** An `array` is a RAID array or a volume group, whose disks phoebe cannot work out. */
+  readonly type: "partition" | "disk" | "directory" | "array";
+  /** A CEL expression, or a device's path. */
   readonly selector: string;
-  /** Zero if it is not set. */
+  /** Set for a volume of `machine.disks`, which Talos finds by its number instead of a label. */
+  readonly partitionNumber?: number;
+  /** Undefined for a raw volume. */
+  readonly filesystem: string | undefined;
+  readonly isEncrypted: boolean;
   readonly minBytes: number;
-  /** As it is written, such as `30GiB` or `50%`. */
+  /** As it is written, such as `30GiB`, `50%` or `-10GiB`. */
   readonly maxSize: string | undefined;
+  readonly grows: boolean;
 }
 
 const systemDisk = "system_disk";
+const mebibyte = 2 ** 20;
+/** These are directories on EPHEMERAL, unless a config provisions them. */
+const directories = ["ETCD", "CRI", "KUBELET", "LOG"];
 
-/** Returns EPHEMERAL, and the user, raw and swap volumes that are created after it. */
-export function volumeLayoutIn(config: string): {
-  ephemeral: WantedVolume;
-  others: WantedVolume[];
-} {
-  const all = [...readByDocument(documentsIn(config), "volumeProvisioning")]
-    .filter(([, provisioning]) => provisioning)
-    .map(([id, provisioning]) => volumeOf(volumeIdOf(id), provisioning));
+/** Whether a volume is one of Talos's own, whose IDs are in capitals. */
+export const isSystemVolume = (id: string) => /^[A-Z]+$/.test(id);
+
+/** Lists a config's volumes, in the order in which Talos creates them (`CompareVolumeConfigs`). */
+export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[] => {
+  const documents = documentsIn(config);
+  const documentIds = ["STATE", "EPHEMERAL", ...directories].map((id) => `VolumeConfig ${id}`);
+  // Talos creates IMAGECACHE only on request.
+  const provisioned = [...readByDocument(documents, "volumeProvisioning")]
+    .filter(([documentId, provisioning]) => provisioning || !isSystemVolume(volumeIdOf(documentId)))
+    .map(([documentId]) => documentId);
+  const maxBytesOf = ({ maxSize = "" }: WantedVolume) => bytesOf(maxSize) || Number.MAX_VALUE;
+  const sorted = [...new Set([...documentIds, ...provisioned])]
+    .map((documentId) => volumeOf(documents, documentId))
+    .sort(
+      (a, b) =>
+        Number(isSystemVolume(b.id)) - Number(isSystemVolume(a.id)) ||
+        Number(a.grows) - Number(b.grows) ||
+        maxBytesOf(a) - maxBytesOf(b) ||
+        (a.id < b.id ? -1 : 1),
+    );
+  const arrays = [...readByDocument(documents, "arrayMembers")].map(
+    ([id, match]): WantedVolume => ({ ...plain, id, type: "array", selector: String(match) }),
+  );
+  return [...sorted, ...legacyVolumesIn(documents), ...arrays];
+});
+
+const plain = {
+  type: "partition",
+  filesystem: "xfs",
+  isEncrypted: false,
+  minBytes: 0,
+  maxSize: undefined,
+  grows: false,
+} as const;
+
+/** Returns the filesystem of a volume whose config names none. */
+function defaultFilesystemOf(id: string): string | undefined {
+  if (id.startsWith("r-")) return undefined;
+  if (id.startsWith("s-")) return "swap";
+  return id === "IMAGECACHE" ? "ext4" : "xfs";
+}
+
+function volumeOf(documents: Documents, documentId: string): WantedVolume {
+  const id = volumeIdOf(documentId);
+  const read = (name: SettingName) => readByDocument(documents, name).get(documentId);
+  const provisioning = read("volumeProvisioning");
+  const isDirectory = directories.includes(id) && Object.keys(provisioning ?? {}).length === 0;
+  const type = read("dataVolumeType") ?? (isDirectory ? "directory" : "partition");
+  const defaultBytes = (isSystemVolume(id) && id !== "STATE" ? 2048 : 100) * mebibyte;
   return {
-    ephemeral: all.find(({ id }) => id === "EPHEMERAL") ?? volumeOf("EPHEMERAL", {}),
-    // Talos's own volumes have names in capitals.
-    others: all.filter(({ id }) => !/^[A-Z]/.test(id)),
+    id,
+    type: type as WantedVolume["type"],
+    selector: String(valueAt(provisioning, "diskSelector", "match") ?? systemDisk).trim(),
+    filesystem: read("dataVolumeFilesystem")?.toString() ?? defaultFilesystemOf(id),
+    isEncrypted: encryptionsIn(documents).has(id),
+    minBytes: bytesOf(String(valueAt(provisioning, "minSize"))) || defaultBytes,
+    maxSize: id === "STATE" ? "100MiB" : valueAt(provisioning, "maxSize")?.toString(),
+    grows: Boolean(valueAt(provisioning, "grow") ?? (id === "EPHEMERAL" || type === "disk")),
   };
 }
 
-const volumeOf = (id: string, provisioning: unknown): WantedVolume => ({
-  id,
-  selector: String(valueAt(provisioning, "diskSelector", "match") ?? systemDisk).trim(),
-  minBytes: bytesOf(String(valueAt(provisioning, "minSize"))) ?? 0,
-  maxSize: valueAt(provisioning, "maxSize")?.toString(),
-});
+/** Lists the volumes of `machine.disks`, which have IDs such as `/dev/sdb-1`. */
+export function legacyVolumesIn(documents: Documents): WantedVolume[] {
+  return readAll(documents, "legacyDisks").flatMap((disk) => {
+    const selector = String(valueAt(disk, "device"));
+    return [valueAt(disk, "partitions") ?? []].flat().map((partition, index) => {
+      const minBytes = bytesOf(String(valueAt(partition, "size"))) ?? 0;
+      const maxSize = minBytes > 0 ? String(minBytes) : undefined;
+      const id = `${selector}-${index + 1}`;
+      return { ...plain, id, selector, partitionNumber: index + 1, minBytes, maxSize };
+    });
+  });
+}
+
+/** Whether a config has this volume, with the same settings. */
+export const hasVolume = (config: string, volume: WantedVolume) =>
+  wantedVolumesIn(config).some((each) => isDeepStrictEqual(each, volume));
+
+/** Whether an edit adds a volume, or changes what Talos looks for. */
+export const editsVolumes = (active: string, config: string) =>
+  wantedVolumesIn(config).some((volume) => !hasVolume(active, volume));
 
 /** Whether a selector can match only the system disk, on any machine. */
 export const needsSystemDisk = ({ selector }: WantedVolume) =>
   !/\|\||\?|!\(/.test(selector) && selector.split("&&").some((part) => part.trim() === systemDisk);
 
-/** Whether EPHEMERAL leaves no space on its disk. */
-export const fillsDisk = ({ maxSize }: WantedVolume) => !maxSize || maxSize === "100%";
+/** Lists the partitions that get no space on any machine, because EPHEMERAL fills their disk. */
+export function findCrowdedOut(config: string): WantedVolume[] {
+  const partitions = wantedVolumesIn(config).filter(
+    (volume) => volume.type === "partition" && needsSystemDisk(volume),
+  );
+  const fillsDisk = ({ id, maxSize = "100%" }: WantedVolume) =>
+    id === "EPHEMERAL" && maxSize === "100%";
+  return partitions.some(fillsDisk) ? partitions.filter(({ id }) => !isSystemVolume(id)) : [];
+}
 
-/** Says that a volume has no room, and what to do. */
+/** Says that EPHEMERAL leaves a volume no room, and what to do. */
 export const describeNoRoom = ({ id }: WantedVolume) =>
   `the volume ${id} gets no space, because EPHEMERAL fills its disk and never shrinks. Before the ` +
   "node is installed, set provisioning.maxSize in a VolumeConfig named EPHEMERAL. Or use another " +

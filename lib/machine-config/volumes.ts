@@ -1,5 +1,7 @@
-/** Reads the volumes of a machine config. Each is known by its document's `kind name`. */
+/** Reads the IDs of a machine config's volumes, and how the volumes are encrypted. */
+import { stringsIn, valueAt } from "../util/values.ts";
 import { pathOf, settingsWith } from "./lookup.ts";
+import { documentsIn } from "./parse.ts";
 import { type Documents, kindInKey, readByDocument, readSetting } from "./read.ts";
 import { settings } from "./settings.ts";
 
@@ -13,15 +15,83 @@ export function volumeIdOf(documentId: string): string {
   return (setting ? settings[setting].volumeIdPrefix : "") + documentId.slice(kind.length + 1);
 }
 
-/** Returns each volume's encryption keys. Legacy ones go by the document that would hold them. */
-export function volumeKeysIn(documents: Documents): Map<string, unknown[]> {
-  const legacy = (["stateKeys", "ephemeralKeys"] as const).map((name) => {
-    const [id = ""] = pathOf(name, "document").split(".");
-    return [id, readSetting(documents, name, "legacy")] as const;
-  });
-  return new Map(
-    [...legacy, ...readByDocument(documents, "volumeKeys")].flatMap(([id, keys]) =>
-      Array.isArray(keys) ? [[id, keys]] : [],
+/** Returns the encryption settings of each encrypted volume, in either form, by the volume's ID. */
+export function encryptionsIn(documents: Documents): Map<string, unknown> {
+  const all = [
+    ["STATE", readSetting(documents, "stateEncryption")] as const,
+    ["EPHEMERAL", readSetting(documents, "ephemeralEncryption")] as const,
+    ...[...readByDocument(documents, "volumeEncryption")].map(
+      ([documentId, encryption]) => [volumeIdOf(documentId), encryption] as const,
+    ),
+  ];
+  return new Map(all.filter(([, encryption]) => valueAt(encryption, "keys")));
+}
+
+/** Returns the keys of each encrypted volume, by the volume's ID. */
+export const volumeKeysIn = (documents: Documents) =>
+  new Map(
+    [...encryptionsIn(documents)].map(
+      ([id, each]) => [id, [valueAt(each, "keys")].flat()] as const,
     ),
   );
+
+export const slotOf = (key: unknown) => Number(valueAt(key, "slot") ?? 0);
+
+/** Returns a key's type, as a volume's status names it too. */
+export const keyTypeOf = (key: unknown) =>
+  ["static", "nodeID", "kms", "tpm"].find((type) => valueAt(key, type));
+
+/**
+ * Whether two config entries describe the same disk encryption key. TPM options and KMS addresses
+ * are ignored, because they can change without the key changing.
+ */
+export const isSameKey = (a: unknown, b: unknown) => identityOf(a) === identityOf(b);
+
+const identityOf = (key: unknown) =>
+  JSON.stringify([
+    slotOf(key),
+    keyTypeOf(key),
+    valueAt(key, "static", "passphrase"),
+    Boolean(valueAt(key, "lockToState")),
+  ]);
+
+export const kmsAddressOf = (key: unknown) => valueAt(key, "kms", "endpoint");
+
+/** Lists the keys of STATE that both configs have, with the same KMS address if they have any. */
+export function commonStateKeys(before: string, after: string): unknown[] {
+  const keysOf = (config: string) => volumeKeysIn(documentsIn(config)).get("STATE") ?? [];
+  return keysOf(after).filter((key) =>
+    keysOf(before).some((old) => isSameKey(old, key) && kmsAddressOf(old) === kmsAddressOf(key)),
+  );
 }
+
+/**
+ * The values that Talos can open a volume with. It accepts a config with any others.
+ *
+ * @see `ParseCipherKind` and `ValidatePerfOption` in go-blockdevice's encryption/luks
+ */
+const validValues = {
+  cipher: ["aes-xts-plain64", "xchacha12,aes-adiantum-plain64", "xchacha20,aes-adiantum-plain64"],
+  options: ["no_read_workqueue", "no_write_workqueue", "same_cpu_crypt"],
+};
+
+/** Lists the fields of a volume's encryption that have a value with which Talos cannot open it. */
+export function findInvalidEncryption(config: string, id: string) {
+  const encryption = encryptionsIn(documentsIn(config)).get(id);
+  return Object.entries(validValues)
+    .filter(([field, valid]) =>
+      stringsIn(valueAt(encryption, field)).some((value) => value && !valid.includes(value)),
+    )
+    .map(([field, valid]) => ({ field, valid }));
+}
+
+/**
+ * Whether a node would not open STATE after it has run this config. The config is on STATE, so a
+ * boot opens STATE with the settings of the last active config, which Talos keeps in META.
+ */
+export const locksState = (config: string) => findInvalidEncryption(config, "STATE").length > 0;
+
+/** Whether nothing shows that a node could open STATE after it has gone back to a config. */
+export const mayLockState = (active: string, previous: string) =>
+  encryptionsIn(documentsIn(previous)).has("STATE") &&
+  (locksState(previous) || commonStateKeys(active, previous).length === 0);

@@ -2,12 +2,7 @@
 
 import { describeOverlap, findClusterSubnet } from "../../machine-config/cluster-subnets.ts";
 import { staticAddressesIn } from "../../machine-config/network.ts";
-import {
-  describeNoRoom,
-  fillsDisk,
-  needsSystemDisk,
-  volumeLayoutIn,
-} from "../../machine-config/volume-layout.ts";
+import { describeNoRoom, findCrowdedOut } from "../../machine-config/volume-layout.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { overrideFor, withCheckName } from "../checks.ts";
 import { hasOverride } from "../overrides.ts";
@@ -38,9 +33,7 @@ export function checkLayouts(
     }
 
     // Only a warning, because EPHEMERAL may have been limited when the node was installed.
-    const { ephemeral, others } = volumeLayoutIn(config);
-    const homeless =
-      needsSystemDisk(ephemeral) && fillsDisk(ephemeral) ? others.filter(needsSystemDisk) : [];
+    const homeless = findCrowdedOut(config);
     warnings.push(...homeless.map((volume) => ({ path, detail: describeNoRoom(volume) })));
   }
   if (errors.length > 0) throw new ConfigError(withCheckName("address-overlap", "nodes"), errors);

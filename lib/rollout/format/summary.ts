@@ -5,6 +5,7 @@ import {
   type Action,
   type ApiInterruption,
   exceeds,
+  type Format,
   impactOf,
   type Plan,
   reboots,
@@ -33,16 +34,41 @@ function describeReboots({ work, shown }: Plan): string {
 }
 
 function describeDisks({ work: { actions }, shown: { unread } }: Plan, style: Style): string {
-  const [certain, possible] = [actions, unread.flatMap((node) => node.actions)].map(listDisks);
-  const sentences = [certain && `Erases ${certain}.`, possible && `May erase ${possible}.`];
-  return style.danger(sentences.filter(Boolean).join(" ")) || style.strong("No disk is erased.");
+  const ofUnread = unread.flatMap((node) => node.actions);
+  const isUnknown = ({ disks }: Format) => disks.length === 0;
+  const lists = {
+    Erases: listDisks(actions),
+    "May erase": listDisks(ofUnread),
+    Formats: listVolumes(actions, (format) => !isUnknown(format)),
+    "May format": listVolumes([...actions, ...ofUnread], isUnknown),
+  };
+  const sentences = Object.entries(lists).flatMap(([verb, list]) =>
+    list ? `${verb} ${list}.` : [],
+  );
+  return style.danger(sentences.join(" ")) || style.strong("No disk is erased.");
 }
 
-/** For example `/dev/sda on c1, c2; /dev/vda on w1`. */
-export function listDisks(actions: readonly Action[]): string {
-  const installs = actions.filter((action) => "disk" in action);
-  return [...Map.groupBy(installs, ({ disk }) => disk)]
-    .map(([disk, group]) => `${disk} on ${group.map(({ hostname }) => hostname).join(", ")}`)
+/** Lists the disks that are erased, as in `/dev/sda on c1, c2; /dev/vda on w1`. */
+export const listDisks = (actions: readonly Action[]) =>
+  listByNode(actions, (action) => [
+    ...("disk" in action ? [action.disk] : []),
+    ...(action.formats ?? [])
+      .flatMap(({ disks }) => disks)
+      .flatMap(({ takes, description }) => (takes === "data" ? description : [])),
+  ]);
+
+/** For example `the new volume u-data on w1, w2`. */
+const listVolumes = (actions: readonly Action[], isListed: (format: Format) => boolean) =>
+  listByNode(actions, ({ formats = [] }) =>
+    formats.filter(isListed).map(({ volume }) => `the new volume ${volume}`),
+  );
+
+function listByNode(actions: readonly Action[], itemsOf: (action: Action) => string[]): string {
+  const all = actions.flatMap((action) =>
+    [...new Set(itemsOf(action))].map((item) => ({ item, hostname: action.hostname })),
+  );
+  return [...Map.groupBy(all, ({ item }) => item)]
+    .map(([item, group]) => `${item} on ${group.map(({ hostname }) => hostname).join(", ")}`)
     .join("; ");
 }
 

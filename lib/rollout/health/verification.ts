@@ -3,6 +3,7 @@
  * its change. actions/verify.ts observes the node and does the waiting.
  */
 
+import { isVolumeSetting } from "../../machine-config/os-settings.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isAboutLinks, isEssential, unmet } from "../model/conditions.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
@@ -100,6 +101,9 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   (type === "PodStarts" && reason === "Refused") ||
   // Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app.
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");
+
+export const isAboutVolume = ({ type, subject }: KnownFault) =>
+  type === "OsSettingEffective" && isVolumeSetting(subject.part);
 
 const isMissingDisk = ({ type, subject }: KnownFault) =>
   type === "HardwarePresent" && subject.part?.startsWith("disk/") === true;

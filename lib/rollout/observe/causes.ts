@@ -3,6 +3,7 @@
 import pMap from "p-map";
 import type { ComponentError } from "../../clients/talos/diagnostics.ts";
 import { blamesDependency } from "../../clients/talos/logs.ts";
+import { findFailedVolumes } from "../../machine-config/os-settings.ts";
 import { oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
 import type { Condition } from "../model/conditions.ts";
@@ -15,9 +16,9 @@ import { controllerConditions, keepsFailing } from "./controllers.ts";
 const maxErrorLength = 500;
 
 /**
- * Returns one line, such as `kubelet: unknown flag: --x`, for each service, control plane pod and
- * controller that is failing, without secrets. The list is empty if the node does not answer. This
- * takes several requests, and the lines are for display only.
+ * Returns one line, such as `kubelet: unknown flag: --x`, for each volume, service, control plane
+ * pod and controller that is failing, without secrets. The list is empty if the node does not
+ * answer. This takes several requests, and the lines are for display only.
  *
  * @param otherConfigs - Further machine configs, whose secrets are also hidden in the errors.
  * @param quoted - Faults whose errors the caller already shows. Their components are left out.
@@ -30,7 +31,8 @@ export async function explainNode(
 ): Promise<string[]> {
   const { address, role } = node;
   const now = clusterClock.now();
-  const [components = [], controllers = []] = await Promise.all([
+  const [status = {}, components = [], controllers = []] = await Promise.all([
+    orUnknown(talos.osSettings(address, ["volume"])),
     orUnknown(talos.componentErrors(address, role)),
     orUnknown(talos.controllerFailures(address)),
   ]);
@@ -38,7 +40,8 @@ export async function explainNode(
     .filter(keepsFailing)
     .map(({ subject, error = "" }) => ({ component: subject.part ?? "", error }));
   const shown = quoted.filter(({ error }) => error).map(({ subject }) => subject.part);
-  const errors = [...components, ...ofControllers].filter(
+  const ofVolumes = findFailedVolumes(status).map(({ id, error }) => ({ component: id, error }));
+  const errors = [...ofVolumes, ...components, ...ofControllers].filter(
     ({ component }) => !shown.includes(component),
   );
   // Without the node's config, its secrets could not be hidden.

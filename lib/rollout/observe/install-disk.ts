@@ -6,6 +6,9 @@ import {
   diskSelectorIn,
   selectDisks,
 } from "../../machine-config/install-disk.ts";
+import { needsSystemDisk } from "../../machine-config/volume-layout.ts";
+import { type Placement, placeVolumes } from "../../machine-config/volume-placement.ts";
+import { oneLine } from "../../util/lines.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
@@ -23,6 +26,8 @@ export interface InstallDisks {
   readonly declared: readonly string[] | undefined;
   /** The disk that has Talos already. Talos then installs nothing, whatever the config says. */
   readonly talosOn: string | undefined;
+  /** What the first boot does with the config's volumes. */
+  readonly placements: readonly Placement[];
 }
 
 /**
@@ -50,19 +55,32 @@ export async function readInstallDisks(
 
   const select = async (by: DiskSelector) =>
     (await selectDisks(by, all))?.map(({ dev_path }) => dev_path);
-  return {
-    all,
-    volumes,
-    selected: await select(selector),
-    declared: await select(selectorOf(installDisk)),
-    talosOn: existing && `/dev/${existing.disk}`,
-  };
+  const [selected, declared] = [await select(selector), await select(selectorOf(installDisk))];
+  const talosOn = existing && `/dev/${existing.disk}`;
+  const systemDisk = talosOn ?? selected?.[0];
+  const contents = systemDisk && !talosOn ? afterInstallation(volumes, systemDisk) : volumes;
+  const storage = { disks: all, contents, statuses: {} };
+  // Talos finds its system disk even if phoebe cannot, and the check of `installDisk` says so.
+  const placements = (await placeVolumes(machineConfig, storage, systemDisk)).filter(
+    ({ volume }) => systemDisk || !needsSystemDisk(volume),
+  );
+  return { all, volumes, selected, declared, talosOn, placements };
 }
+
+/** The least that the boot partitions and META take, in Talos 1.12 and later. */
+const bootBytes = 2 * 2 ** 30;
+
+/** Replaces the contents of a disk with what Talos's installer writes. */
+const afterInstallation = (contents: readonly DiskContent[], disk: string): DiskContent[] => [
+  ...contents.filter(({ device, parent }) => (parent || device) !== disk),
+  { device: disk, format: "gpt" },
+  { device: `${disk}1`, parent: disk, format: "vfat", offset: 0, bytes: bootBytes },
+];
 
 /** Describes a disk, as in `/dev/sda (500 GB, Samsung SSD 870)`. */
 export function describeDevice({ dev_path, pretty_size, model }: Disk): string {
   const details = [pretty_size, model].filter(Boolean).join(", ");
-  return details ? `${dev_path} (${details})` : dev_path;
+  return oneLine(details ? `${dev_path} (${details})` : dev_path);
 }
 
 /** The path of the disk that Talos will run from, if known. It installs on the first selected. */

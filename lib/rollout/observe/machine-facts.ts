@@ -5,17 +5,14 @@
 
 import type { DhcpServer, MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
 import { overlayIn } from "../../machine-config/image-traits.ts";
-import { selectDisks } from "../../machine-config/install-disk.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
 import { enablesDhcp } from "../../machine-config/network.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
-import { volumeLayoutIn } from "../../machine-config/volume-layout.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
-import { type InstallDisks, systemDiskOf } from "./install-disk.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
 export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses"> {
@@ -30,8 +27,6 @@ export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses
 export interface ObservedFacts extends MachineFacts, ObservedNetwork {
   /** Set only if the declared image has an overlay. */
   readonly architecture?: string;
-  /** The paths of the disks that each volume selects, by its ID. Absent if that is unknown. */
-  readonly volumeDisks: ReadonlyMap<string, readonly string[]>;
 }
 
 /** @throws {ClientError} If a request fails. */
@@ -39,24 +34,12 @@ export async function readMachineFacts(
   { talos }: ReadContext,
   address: string,
   { machineConfig: config, schematic }: Pick<NodeSpec, "machineConfig" | "schematic">,
-  disks: InstallDisks | undefined,
 ): Promise<ObservedFacts> {
   const facts = await talos.machineFacts(address);
   const architecture = overlayIn(schematic)
     ? await talos.architecture(address, "maintenance")
     : undefined;
-  const systemDisk = systemDiskOf(disks);
-  const writable = disks?.all.filter(({ readonly }) => !readonly) ?? [];
-  const { ephemeral, others } = volumeLayoutIn(config);
-  const volumeDisks = new Map<string, string[]>();
-  // A selector can refer to the system disk, so none is evaluated unless that disk is known.
-  const volumes = systemDisk ? [ephemeral, ...others] : [];
-  for (const { id, selector } of volumes) {
-    const selected = await selectDisks(selector, writable, systemDisk);
-    const paths = selected?.map(({ dev_path }) => dev_path);
-    if (paths) volumeDisks.set(id, paths);
-  }
-  return { ...facts, architecture, linkUses: await findLinkUses(config, facts.links), volumeDisks };
+  return { ...facts, architecture, linkUses: await findLinkUses(config, facts.links) };
 }
 
 /**

@@ -91,7 +91,7 @@ function checkExisting(
 }
 
 /** Whether a machine may get more disks with its config, from a RAID array or a disk's driver. */
-export function mayAddDisks({ machineConfig }: NodeSpec): boolean {
+function mayAddDisks({ machineConfig }: NodeSpec): boolean {
   const documents = documentsIn(machineConfig);
   return [...readAll(documents, "virtualDisks"), ...readAll(documents, "kernelModules")].length > 0;
 }

@@ -10,7 +10,7 @@ import pMap from "p-map";
 import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
 import type { Partition } from "../../../clients/talos/api.ts";
 import { documentsIn } from "../../../machine-config/parse.ts";
-import { volumeIdOf, volumeKeysIn } from "../../../machine-config/volumes.ts";
+import { volumeKeysIn } from "../../../machine-config/volumes.ts";
 import type { Copy, KnownData, Volume } from "../../../storage/data.ts";
 import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/values.ts";
@@ -134,7 +134,7 @@ function lockedPartitionsOf({ machine, erased }: PartitionWipe): Partition[] {
   if (!isErased("STATE")) return [];
   const locked = [...volumeKeysIn(documentsIn(machine.config))]
     .filter(([, keys]) => keys.length > 0 && keys.every((key) => valueAt(key, "lockToState")))
-    .map(([documentId]) => volumeIdOf(documentId));
+    .map(([id]) => id);
   return machine.partitions.filter(
     // Swap volumes hold no data.
     ({ label }) => locked.includes(label) && !isErased(label) && !label.startsWith("s-"),

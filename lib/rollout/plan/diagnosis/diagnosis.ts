@@ -14,8 +14,14 @@ import { findUndeclaredNodes, hostnameOfNode } from "../../model/node-names.ts";
 import type { Action } from "../../model/plan.ts";
 import { hideQuotedValues } from "../../model/show-changes.ts";
 import { isMemberOf, memberName } from "../../observe/etcd.ts";
-import { baselineIn, mayHaveJoined, nodeObjectOf, type Observed } from "../../observe/observe.ts";
-import { runningNodes } from "../../observe/running.ts";
+import {
+  baselineIn,
+  isObservedBroken,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+} from "../../observe/observe.ts";
+import { type RunningNode, runningNodes } from "../../observe/running.ts";
 import { exitedStates, membersIn } from "../../observe/symptoms.ts";
 import { bringBack, runbook } from "../../stop/catalog.ts";
 import { edit, repair } from "../../stop/remedy.ts";
@@ -41,11 +47,17 @@ export function diagnose(sources: PlanSources, actions: readonly Action[]): Find
   // So far, the outage is a refusal if waiting cannot end it, and otherwise a warning.
   const judge = found && prevents(found) ? warnIfRepairable : refuseIfWaitedInVain;
   const outage = judgeLostData(sources, actions) ?? (found && judge(found, sources, actions));
+  const running = runningNodes(sources.declared, observed).filter(({ node }) => !node.paused);
+  // A volume that holds up a boot is the cause of whatever else is wrong with its node.
+  const broken = running.filter(({ observedNode }) => isObservedBroken(observedNode));
+  const working = running.filter((each) => !broken.includes(each));
   return [
+    ...broken.flatMap((each) => findVolumeProblems(each, sources)),
     ...(outage ? [outage] : []),
     ...(symptoms && !etcdOutage ? findStoppedMembers(symptoms, baselineIn(observed)) : []),
     ...findUndeclared(sources),
-    ...findNodeProblems(sources),
+    ...working.flatMap((each) => findVolumeProblems(each, sources)),
+    ...running.flatMap((each) => findNodeProblems(each, sources)),
   ];
 }
 
@@ -213,25 +225,23 @@ const nodeFaults: Record<string, (address: string) => Finding> = {
     ),
 };
 
-/** Finds the volumes that have failed, and the faults that a Ready Node reports. */
-function findNodeProblems({ declared, observed, symptoms }: PlanSources): Finding[] {
-  const unpaused = runningNodes(declared, observed).filter(({ node }) => !node.paused);
-  return unpaused.flatMap(({ node, observedNode }) => {
-    const volumes = symptoms?.volumes.get(node.hostname) ?? [];
-    const failed = volumes === "unread" ? [] : volumes.slice(0, maxListed);
-    const ofVolumes = failed.map(({ id, error }) => {
-      const cause = hideQuotedValues(error, [observedNode.active, node.machineConfig]);
-      return warning(
-        truncate(oneLine(`Talos has not set up the ${id}: ${cause}`), 400),
-        repair(
-          `Check the node's disks (talosctl -n ${node.address} get disks), and the volume's patch.`,
-        ),
-      );
-    });
-    const { conditions = [] } = nodeObjectOf(observed, node)?.status ?? {};
-    const ofNode = Object.entries(nodeFaults)
-      .filter(([name]) => conditions.some(({ type, status }) => type === name && status === "True"))
-      .map(([, describe]) => describe(node.address));
-    return [...ofVolumes, ...ofNode].map((finding) => aboutNodes([node.hostname], finding));
+/** Finds a node's volumes that Talos has not set up. */
+function findVolumeProblems({ node, observedNode }: RunningNode, { symptoms }: PlanSources) {
+  const volumes = symptoms?.volumes.get(node.hostname) ?? [];
+  return (volumes === "unread" ? [] : volumes.slice(0, maxListed)).map(({ id, error }) => {
+    const cause = hideQuotedValues(error, [observedNode.active, node.machineConfig]);
+    const finding = warning(
+      truncate(oneLine(`Talos has not set up the ${id}: ${cause}`), 400),
+      repair(`Check the node's disks, and the volume's patch. See ${runbook.failedVolume}.`),
+    );
+    return aboutNodes([node.hostname], finding);
   });
+}
+
+/** Finds the faults that a Ready Node reports. */
+function findNodeProblems({ node }: RunningNode, { observed }: PlanSources): Finding[] {
+  const { conditions = [] } = nodeObjectOf(observed, node)?.status ?? {};
+  return Object.entries(nodeFaults)
+    .filter(([name]) => conditions.some(({ type, status }) => type === name && status === "True"))
+    .map(([, describe]) => aboutNodes([node.hostname], describe(node.address)));
 }

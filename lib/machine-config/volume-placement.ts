@@ -1,0 +1,273 @@
+/**
+ * Works out what a boot does with each volume of a config: Talos finds the volume on a disk, or
+ * creates it. Talos leaves a volume alone while it is ready, so this is the only way to learn what
+ * an edit of such a volume will do.
+ *
+ * @see locate.go, disk.go and format.go in Talos's controllers/block/internal/volumes
+ */
+import type { Disk, DiskContent } from "../clients/talos/api.ts";
+import type { VolumeStatus } from "../clients/talos/diagnostics.ts";
+import { isAttachedLater } from "../clients/talos/specs.ts";
+import { bytesOf, selectDisks } from "./install-disk.ts";
+import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
+
+/** A machine's disks, what is on them, and which volumes Talos has set up. */
+export interface Storage {
+  readonly disks: readonly Disk[];
+  readonly contents: readonly DiskContent[];
+  /** By volume ID. */
+  readonly statuses: Readonly<Record<string, VolumeStatus>>;
+}
+
+/** A disk that Talos may write a new volume to. */
+export interface Target {
+  readonly disk: Disk;
+  /** Whether Talos only adds a partition to the disk's GPT. */
+  readonly usesFreeSpace: boolean;
+  /** The partitions that Talos overwrites, because it does not recognize their content. */
+  readonly overwrites: readonly DiskContent[];
+}
+
+/** What the next boot does with a volume. */
+type Outcome =
+  /** `kept` is the volume that the node uses now. `found` exists, but is not in use. */
+  | { readonly type: "kept" | "found" }
+  /** Talos formats one of the targets. There are none if the machine's disks are unknown. */
+  | { readonly type: "new"; readonly targets: readonly Target[] }
+  /** The selector cannot be evaluated, so every disk that Talos could use is a target. */
+  | { readonly type: "unknown"; readonly targets: readonly Target[] }
+  /** Talos neither finds nor creates the volume. `matches` are the disks that it selects. */
+  | { readonly type: "fails"; readonly reason: FailureReason; readonly matches: readonly Disk[] }
+  /** The volume, or the place that it selects, has another value than the config. */
+  | {
+      readonly type: "conflict";
+      readonly in: Property;
+      readonly is: string;
+      readonly wanted: string;
+    };
+
+type FailureReason = "no disk" | "several disks" | "no room" | "system_disk";
+type Property = "type" | "disk" | "filesystem" | "encryption";
+
+/** A volume, its status now, and what the next boot does with it. */
+export interface Placement {
+  readonly volume: WantedVolume;
+  readonly status: VolumeStatus | undefined;
+  /** Whether the node has this volume now. A volume whose disk has gone stays `ready`. */
+  readonly isInUse: boolean;
+  readonly outcome: Outcome;
+}
+
+/** Lists the disks that Talos may write to for a volume. */
+export const targetsOf = ({ outcome }: Placement) => ("targets" in outcome ? outcome.targets : []);
+
+/**
+ * Identifies the disk that a partition or a whole disk is on, whatever its name is during this boot.
+ * Many virtual disks have no serial number. The UUID of the partition or filesystem then stands in.
+ */
+export function diskIdentityOf(
+  { disks, contents }: Storage,
+  device: string | undefined,
+): string | undefined {
+  const content = contents.find((each) => each.device === device);
+  const disk = disks.find(({ dev_path }) => dev_path === (content?.parent || device));
+  return disk?.wwid || disk?.serial || content?.uuid;
+}
+
+/**
+ * Places a config's volumes on a machine's disks, in Talos's order.
+ *
+ * @param systemDisk - The path of Talos's disk. If it is undefined, no selector can be evaluated.
+ * @param formerDisks - By volume ID, the `diskIdentityOf` that a volume may return to.
+ */
+export async function placeVolumes(
+  config: string,
+  storage: Storage,
+  systemDisk: string | undefined,
+  formerDisks: Readonly<Record<string, string>> = {},
+): Promise<Placement[]> {
+  // The gaps that are left on each disk on which an earlier volume is created.
+  const gapsLeft = new Map<Disk, number[]>();
+  const placements: Placement[] = [];
+  for (const volume of wantedVolumesIn(config)) {
+    const status = storage.statuses[volume.id];
+    const needsDisks = volume.type === "partition" || volume.type === "disk";
+    const matches =
+      needsDisks && systemDisk
+        ? await selectDisks(volume.selector, storage.disks, systemDisk)
+        : undefined;
+    const isReady = status?.phase === "ready";
+    const inUse = storage.contents.find(({ device }) => isReady && device === status.device);
+    const isInUse = isReady && (inUse !== undefined || !status.device);
+    const formerDisk = formerDisks[volume.id];
+    const search = { ...storage, volume, status, inUse, matches, formerDisk };
+    placements.push({ volume, status, isInUse, outcome: find(search) ?? create(search, gapsLeft) });
+  }
+  return placements;
+}
+
+/** Like `placeVolumes` without the machine: the volumes of its config `active` count as real. */
+export function placeUnread(config: string, active: string | undefined): Placement[] {
+  return wantedVolumesIn(config).map((volume) => {
+    const old = active && wantedVolumesIn(active).find(({ id }) => id === volume.id);
+    const isThere = old || volume.type === "directory";
+    const fallback: Outcome = isThere ? { type: "kept" } : { type: "new", targets: [] };
+    const outcome = (old && findConflict(old, volume)) || findBadLocator(volume) || fallback;
+    return { volume, status: undefined, isInUse: false, outcome };
+  });
+}
+
+interface Search extends Storage {
+  readonly volume: WantedVolume;
+  readonly status: VolumeStatus | undefined;
+  /** The partition or disk that the volume is on now. */
+  readonly inUse: DiskContent | undefined;
+  /** The disks that the volume's selector matches. Undefined if that is unknown. */
+  readonly matches: readonly Disk[] | undefined;
+  readonly formerDisk: string | undefined;
+}
+
+/** Looks for a volume as a boot does. Undefined if Talos would go on to create a partition. */
+function find(search: Search): Outcome | undefined {
+  const { volume, status, contents } = search;
+  if (volume.type === "array") return { type: "unknown", targets: [] };
+  const labelled = contents.find(({ parent, label }) => parent && label === volume.id);
+  // A volume that has failed is what its disk says, because its status only repeats the config.
+  const type = status?.phase === "ready" ? status.type : status && labelled && "partition";
+  const problem = findConflict({ type }, volume) ?? findBadLocator(volume);
+  if (problem) return problem;
+  if (volume.type === "directory") return { type: "kept" };
+  return volume.type === "disk" ? findWholeDisk(search) : findPartition(search, labelled);
+}
+
+/** Talos finds a partition by its label, or one of `machine.disks` by its disk and its number. */
+function findPartition(search: Search, labelled: DiskContent | undefined): Outcome | undefined {
+  const { inUse, contents, matches: [selected] = [] } = search;
+  const { partitionNumber, filesystem, isEncrypted } = search.volume;
+  const numbered = contents.find(
+    ({ parent, device }) =>
+      parent && parent === selected?.dev_path && Number(/\d+$/.exec(device)) === partitionNumber,
+  );
+  const content = inUse ?? (partitionNumber ? numbered : labelled);
+  // Talos takes a disk with an MBR for blank, so it does not find the partitions on that disk.
+  if (content?.format === undefined) return undefined;
+  const needsFormatting = !inUse && !content.format && (filesystem || isEncrypted);
+  if (!needsFormatting) return judgeContent(search, content);
+  // Without the volume's label, the partition may be anyone's, with a filesystem such as NTFS.
+  const overwrites = partitionNumber ? [content] : [];
+  const targets = search.disks
+    .filter(({ dev_path }) => dev_path === content.parent)
+    .map((disk) => ({ disk, usesFreeSpace: true, overwrites }));
+  return { type: "new", targets };
+}
+
+/** Talos does not define `system_disk` when it looks for a volume that takes a whole disk. */
+const findBadLocator = ({ type, selector }: WantedVolume): Outcome | undefined =>
+  type === "disk" && /\bsystem_disk\b/.test(selector)
+    ? { type: "fails", reason: "system_disk", matches: [] }
+    : undefined;
+
+/** A whole disk has no label, so Talos finds it by its selector at each boot. */
+function findWholeDisk(search: Search): Outcome {
+  const { contents, inUse, formerDisk } = search;
+  const blankDisks = search.disks.filter((disk) => !disk.readonly && !formatOf(search, disk));
+  if (!search.matches)
+    return { type: "unknown", targets: blankDisks.map((disk) => asTarget(search, disk)) };
+  // The disks that pods attach are not there when a boot looks for an existing volume.
+  const matches = search.matches.filter(
+    (disk) => !inUse || disk.dev_path === inUse.device || !isAttachedLater(disk),
+  );
+  const [disk, another] = matches;
+  if (!disk || another)
+    return { type: "fails", reason: another ? "several disks" : "no disk", matches };
+
+  const path = disk.dev_path;
+  const returns = formerDisk !== undefined && formerDisk === diskIdentityOf(search, path);
+  if (inUse && inUse.device !== path && !returns)
+    return { type: "conflict", in: "disk", is: inUse.device, wanted: path };
+  const content = contents.find(({ device }) => device === path);
+  return content && (content.format || content === inUse)
+    ? judgeContent(search, content)
+    : { type: "new", targets: [asTarget(search, disk)] };
+}
+
+/** Compares a volume with what is on its partition or disk. */
+function judgeContent({ volume, status, inUse }: Search, content: DiskContent): Outcome {
+  const isInUse = content === inUse;
+  // Only Talos can look into an encrypted volume, and only once it has opened that volume.
+  const inside = isInUse ? status?.filesystem : undefined;
+  const isEncrypted = content.format === "luks";
+  // Talos may not have probed a volume again since it has formatted that volume.
+  const actual = content.format && {
+    isEncrypted,
+    filesystem: isEncrypted ? inside : content.format,
+  };
+  return (actual && findConflict(actual, volume)) || { type: isInUse ? "kept" : "found" };
+}
+
+/** Returns the first difference between a volume and what is known of the real one. */
+function findConflict(
+  actual: { type?: string; filesystem?: string; isEncrypted?: boolean },
+  { type, filesystem, isEncrypted }: WantedVolume,
+): Outcome | undefined {
+  const conflict = (property: Property, is: string, wanted: string) =>
+    ({ type: "conflict", in: property, is, wanted }) as const;
+  if (actual.type && actual.type !== type) return conflict("type", actual.type, type);
+  // Whoever uses a raw volume may encrypt it too.
+  const isOwnersLuks = !filesystem && !isEncrypted;
+  const [is, wanted] = isEncrypted ? ["unencrypted", "encrypted"] : ["encrypted", "unencrypted"];
+  if (actual.isEncrypted === !isEncrypted && !isOwnersLuks)
+    return conflict("encryption", is, wanted);
+  return actual.filesystem && filesystem && actual.filesystem !== filesystem
+    ? conflict("filesystem", actual.filesystem, filesystem)
+    : undefined;
+}
+
+/** Finds the disks that have room for a new partition, and takes its space from the first. */
+function create(search: Search, gapsLeft: Map<Disk, number[]>): Outcome {
+  const { volume } = search;
+  const matches = (search.matches ?? search.disks).filter(({ readonly }) => !readonly);
+  const gapsOn = (disk: Disk) => gapsLeft.get(disk) ?? findGaps(search, disk);
+  const usable = matches.filter((disk) => (gapsOn(disk)[0] ?? -1) >= volume.minBytes);
+  const targets = usable.map((disk) => asTarget(search, disk));
+  if (!search.matches) return { type: "unknown", targets };
+  const [first] = usable;
+  if (!first) return { type: "fails", reason: matches.length > 0 ? "no room" : "no disk", matches };
+
+  const [largest = 0, ...others] = gapsOn(first);
+  const gaps = [largest - sizeIn(largest, volume.maxSize), ...others];
+  gapsLeft.set(first, largestFirst(gaps));
+  return { type: "new", targets };
+}
+
+/** Leaves out the slivers that alignment leaves between partitions. */
+const largestFirst = (gaps: number[]) => gaps.filter((gap) => gap > 2 ** 21).sort((a, b) => b - a);
+
+/** Lists a disk's free ranges in bytes, the largest first. Talos only adds partitions to a GPT. */
+function findGaps(storage: Storage, disk: Disk): number[] {
+  const size = disk.size ?? 0;
+  const format = formatOf(storage, disk);
+  if (format !== "gpt") return format ? [] : [size];
+  const used = storage.contents
+    .filter(({ parent }) => parent === disk.dev_path)
+    .map(({ offset = 0, bytes = 0 }) => ({ start: offset, end: offset + bytes }))
+    .sort((a, b) => a.start - b.start);
+  const starts = [...used.map(({ start }) => start), size];
+  return largestFirst(starts.map((start, index) => start - (used[index - 1]?.end ?? 0)));
+}
+
+/** Returns how many of the available bytes a partition takes. See Talos's `ResolveMaxSize`. */
+function sizeIn(available: number, maxSize = "100%"): number {
+  const text = maxSize.replace(/^-/, "");
+  const bytes = text.endsWith("%") ? (available * Number.parseInt(text, 10)) / 100 : bytesOf(text);
+  return Math.min(available, text === maxSize ? bytes || available : available - (bytes ?? 0));
+}
+
+const formatOf = ({ contents }: Storage, { dev_path }: Disk) =>
+  contents.find(({ device }) => device === dev_path)?.format;
+
+function asTarget(storage: Storage, disk: Disk): Target {
+  const usesFreeSpace = formatOf(storage, disk) === "gpt";
+  const partitions = storage.contents.filter(({ parent }) => parent === disk.dev_path);
+  return { disk, usesFreeSpace, overwrites: usesFreeSpace ? [] : partitions };
+}
