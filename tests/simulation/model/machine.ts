@@ -485,7 +485,6 @@ export class Machine {
     this.#enter("installing", 6, () => {
       if (this.#cluster.strikes("installFails", this)) return this.#install();
       const disk = this.installDiskFor(this.active as MachineConfig);
-      this.volumes.onWrite("Talos", disk);
       if (disk === this.disks.find("u-media")?.disk) this.#destroy(["u-media"]);
       this.disks.installTalos(disk);
       this.installed = parseInstaller(this.active?.machine.install.image);

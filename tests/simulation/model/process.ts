@@ -5,6 +5,7 @@
 
 import type { Context, Overrides } from "../../../lib/rollout/model/context.ts";
 import type { Declared } from "../../../lib/rollout/model/declared.ts";
+import type { Plan } from "../../../lib/rollout/model/plan.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 
@@ -33,6 +34,8 @@ export interface Run {
   readonly recordedSteps: ReadonlySet<string>;
   /** Whether the run began before etcd was bootstrapped. */
   readonly isBringUp: boolean;
+  /** In `pulumi up`, the update's plan. */
+  plan?: Plan;
   /** In `pulumi up`, the text of the update's plan. */
   planLines?: readonly string[];
   /** In `pulumi up`, the text of the preview that the user has confirmed. */

@@ -115,6 +115,8 @@ export class SimulatedUser {
   looksForStops = true;
   /** The stops of all of its commands. */
   readonly stops: Stop[] = [];
+  /** Whether its last command was a `pulumi up` that has succeeded. */
+  isGreen = false;
   lastPreview: Preview | undefined;
   /** The confirmed `reset` or `restore` that has not succeeded yet, if any. */
   unfinishedWipe: Run["confirmedWipe"];
@@ -335,6 +337,7 @@ export class SimulatedUser {
     const { outcome, stops, plan, log, changes, steps } = run;
     if (outcome === "succeeded" && command === this.unfinishedWipe) this.unfinishedWipe = undefined;
     this.stops.push(...stops);
+    this.isGreen = command === "up" && outcome === "succeeded";
     this.#oracle.onAdvice(run, [...stops.flatMap(remediesOf), ...adviceIn(plan)]);
     const error = redact(run.error);
     this.#oracle.onOutput(error);
