@@ -26,6 +26,7 @@ import { checkTalosApps } from "./machines/addon-checks.ts";
 import {
   checkCreatedFiles,
   checkInstallExtensions,
+  checkKubeletSysctls,
   contradictionWarnings,
 } from "./machines/boot-checks.ts";
 import { factoryWarnings } from "./machines/factory-catalog.ts";
@@ -171,6 +172,7 @@ async function readReferencedFiles(
   if (configs && patches) {
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
     errors.collect(() => checkCreatedFiles(configs, patches));
+    errors.collect(() => checkKubeletSysctls(configs, patches));
     errors.collect(() => checkInstallExtensions(cluster, configs, patches));
     if (apps) errors.collect(() => checkTalosApps(cluster, configs, patches, apps.releases));
   }

@@ -42,6 +42,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&k8s.StaticPodStatus{}, &k8s.NodeIP{},
 	&network.AddressStatus{}, &network.HostnameStatus{}, &network.LinkStatus{},
 	&network.RouteStatus{}, &network.ResolverStatus{}, &network.TimeServerStatus{},
+	&network.ResolverSpec{}, &network.TimeServerSpec{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
 	&runtime.Version{}, &runtime.KernelCmdline{},

@@ -11,6 +11,7 @@ import {
 } from "../../machine-config/kernel-arguments.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
+import { osSettingsIn } from "../../machine-config/os-settings.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll, readSetting } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
@@ -53,6 +54,49 @@ export function checkCreatedFiles(
   }
   if (problems.size > 0)
     throw new ConfigError(withCheckName("created-file", "patches"), [...problems.values()]);
+}
+
+/**
+ * The values that the kubelet demands when it starts, by file.
+ *
+ * @see setupKernelTunables in Kubernetes's pkg/kubelet/cm/container_manager_linux.go
+ */
+const kubeletSysctls: Readonly<Record<string, string>> = {
+  "/proc/sys/kernel/keys/root_maxbytes": "25000000",
+  "/proc/sys/kernel/keys/root_maxkeys": "1000000",
+  "/proc/sys/kernel/panic": "10",
+  "/proc/sys/kernel/panic_on_oops": "1",
+  "/proc/sys/vm/overcommit_memory": "1",
+  "/proc/sys/vm/panic_on_oom": "0",
+};
+
+/**
+ * Refuses sysctls with which a running kubelet would not start again. Both maps are by hostname.
+ *
+ * @throws {ConfigError} Names each patch that sets such a sysctl.
+ */
+export function checkKubeletSysctls(
+  configs: ReadonlyMap<string, string>,
+  patches: ReadonlyMap<string, readonly Pick<Patch, "file" | "text">[]>,
+): void {
+  const problems = new Map<string, Problem>();
+  for (const [hostname, config] of configs) {
+    const documents = documentsIn(config);
+    // With this flag, the kubelet overwrites the values instead of exiting.
+    if (String(readSetting(documents, "kubeletProtectsSysctls")) === "false") continue;
+    for (const setting of osSettingsIn(documents)) {
+      const required = setting.kind === "sysctl" && kubeletSysctls[setting.file];
+      if (!required || setting.value === required) continue;
+      const name = setting.key.replace("proc.sys.", "");
+      const path = patches.get(hostname)?.findLast(({ text }) => text.includes(name))?.file;
+      const detail =
+        `the kubelet starts only if the sysctl ${name} is ${required}, so the node would fail at ` +
+        "its next boot. Remove the sysctl. If a node has it already, apply that before any reboot";
+      problems.set(`${path} ${name}`, { path: path ?? hostname, detail });
+    }
+  }
+  if (problems.size > 0)
+    throw new ConfigError(withCheckName("kubelet-sysctl", "patches"), [...problems.values()]);
 }
 
 /**

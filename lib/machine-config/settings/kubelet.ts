@@ -13,6 +13,10 @@ export const kubeletRows = {
   },
   kubeletImage: { legacy: "machine.kubelet.image", document: "KubeletConfig.image", public: true },
   kubeletFlags: { legacy: "machine.kubelet.extraArgs", document: "KubeletConfig.extraArgs" },
+  kubeletProtectsSysctls: {
+    legacy: "machine.kubelet.extraArgs.protect-kernel-defaults",
+    document: "KubeletConfig.extraArgs.protect-kernel-defaults",
+  },
   kubeletConfiguration: {
     legacy: "machine.kubelet.extraConfig",
     document: "KubeletConfig.config",

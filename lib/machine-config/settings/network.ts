@@ -139,6 +139,10 @@ export const networkRows = {
     public: true,
     renamed: true,
   },
+  staticHostNames: {
+    legacy: "machine.network.extraHostEntries.aliases",
+    document: "StaticHostConfig.hostnames",
+  },
   searchDomains: {
     legacy: "machine.network.searchDomains",
     public: true,

@@ -3,6 +3,8 @@
  * evaluates the selectors of the machine's config against what it has read.
  */
 
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { Service } from "../../clients/kubernetes/types.ts";
 import type { DhcpServer, MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
 import { overlayIn } from "../../machine-config/image-traits.ts";
 import { selectDisks } from "../../machine-config/install-disk.ts";
@@ -16,6 +18,7 @@ import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
 import { type InstallDisks, systemDiskOf } from "./install-disk.ts";
+import { listItems } from "./kubernetes.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
 export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses"> {
@@ -100,4 +103,33 @@ async function withoutLinksCreatedBy(config: string, links: readonly NetworkLink
   const found = uses.filter(({ name, missing }) => !missing.includes(name)).map(({ name }) => name);
   const isCreated = (link: NetworkLink) => isLogical(link) && found.includes(link.id);
   return links.filter((link) => !isCreated(link));
+}
+
+/** What a config does not say about a running node's name servers and time servers. */
+export interface ObservedServers {
+  readonly dhcp: readonly DhcpServer[];
+  /** The addresses of the LoadBalancer Services. Empty while the Kubernetes API is down. */
+  readonly loadBalancers: readonly string[];
+}
+
+/**
+ * Returns undefined unless the edit is about name servers, static host names or the time.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+export async function readEditedServers(
+  { talos }: ReadContext,
+  api: KubernetesClient | undefined,
+  address: string,
+  active: string,
+  declared = active,
+): Promise<ObservedServers | undefined> {
+  const editsServers = changesBetween(active, declared).some(({ path }) =>
+    (["nameservers", "staticHostNames", "time"] as const).some((name) => overlaps(path, name)),
+  );
+  if (!editsServers) return undefined;
+  const services = api ? await listItems<Service>(api, "/api/v1/services") : [];
+  const ingresses = services.flatMap(({ status }) => status?.loadBalancer?.ingress ?? []);
+  const loadBalancers = ingresses.flatMap(({ ip }) => ip ?? []);
+  return { dhcp: await talos.dhcpServers(address), loadBalancers };
 }

@@ -4,8 +4,9 @@ import type { DhcpServer } from "../../clients/talos/api.ts";
 import type { LinkUse } from "../../machine-config/links.ts";
 import { pathOf, splitPath } from "../../machine-config/lookup.ts";
 import { enablesDhcp, endsDefaultDhcp } from "../../machine-config/network.ts";
+import { isTimeSyncOff } from "../../machine-config/next-boot.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
-import { readAll, readSetting } from "../../machine-config/read.ts";
+import { readAll } from "../../machine-config/read.ts";
 import { docLink } from "../../util/paths.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
@@ -27,10 +28,7 @@ const endsDhcp = (config: string, uses: readonly LinkUse[], link: string) =>
 /** Whether a config leaves the choice of these servers to DHCP. */
 function reliesOnDhcp(config: string, kind: DhcpServer["kind"]): boolean {
   const documents = documentsIn(config);
-  const isTimeSyncOff =
-    readSetting(documents, "timeSyncDisabled") === true ||
-    readSetting(documents, "timeSyncEnabled") === false;
-  if (kind === "time server" && isTimeSyncOff) return false;
+  if (kind === "time server" && isTimeSyncOff(documents)) return false;
   return readAll(documents, settingOf[kind]).length === 0;
 }
 

@@ -166,6 +166,40 @@ describe("changes that need a reboot", () => {
     expect(pathsNeedingReboot("v1.14.1", before, after)).toEqual([]);
   });
 
+  const prism = (port: number) => [base, { kind: "KubePrismConfig", port }];
+  const legacyPrism = (fields: object) => [
+    machine({ features: { kubePrism: { enabled: true, ...fields } } }),
+  ];
+  const time = (useNTS: boolean, ...servers: string[]) => [
+    base,
+    { kind: "TimeSyncConfig", ntp: { servers, useNTS } },
+  ];
+
+  test.each<[string, before: object[], after: object[]]>([
+    ["another port for KubePrism", prism(7445), prism(7446)],
+    ["another port in KubePrism's legacy key", legacyPrism({}), legacyPrism({ port: 7446 })],
+    ["another port in KubePrism's other form", legacyPrism({}), prism(7446)],
+    ["turning KubePrism off", prism(7445), [base]],
+    ["a new document with NTS", [base], time(true, "a")],
+    ["turning NTS on", time(false, "a"), time(true, "a")],
+    ["replacing every NTS server", time(true, "a"), time(true, "b")],
+  ])("%s, which only a boot tests", (_, before, after) => {
+    expect(pathsNeedingReboot("v1.14.1", before, after)).not.toEqual([]);
+  });
+
+  test.each<[string, before: object[], after: object[]]>([
+    ["turning KubePrism on", [base], prism(7445)],
+    ["spelling out KubePrism's default port", legacyPrism({}), legacyPrism({ port: 7445 })],
+    ["moving KubePrism to its document", legacyPrism({}), prism(7445)],
+    ["a new document without NTS", [base], time(false, "a")],
+    ["another server without NTS", time(false, "a"), time(false, "b")],
+    ["a second NTS server", time(true, "a"), time(true, "a", "b")],
+    ["turning NTS off", time(true, "a"), time(false, "a")],
+    ["removing a document with NTS", time(true, "a"), [base]],
+  ])("do not include %s", (_, before, after) => {
+    expect(pathsNeedingReboot("v1.14.1", before, after)).toEqual([]);
+  });
+
   test("a new disk, up to Talos 1.13", () => {
     expect(pathsNeedingReboot("v1.13.9", [base], [disks("/dev/sdb")])).toEqual(["machine.disks"]);
   });

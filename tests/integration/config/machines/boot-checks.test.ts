@@ -31,6 +31,12 @@ test.each([
   await expect(read(file(op, path))).resolves.toBeDefined();
 });
 
+test("a stack with a sysctl that stops the kubelet does not load", async () => {
+  await expect(read('machine: { sysctls: { kernel.panic: "60" } }')).rejects.toThrow(
+    /\[kubelet-sysctl].*controller\/a.yaml/s,
+  );
+});
+
 test("a module gets a warning until the schematic has its extension", async () => {
   const patch = "machine: { kernel: { modules: [{ name: zfs }, { name: nbd }] } }";
   expect((await warningsOf(patch)).match(/kernel module \w+/g)).toEqual(["kernel module zfs"]);
