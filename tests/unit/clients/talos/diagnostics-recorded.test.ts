@@ -32,7 +32,10 @@ test("a volume that matches no disk has failed", async () => {
   serve(get("get-volumestatuses-no-disk"));
   const { volumes = {} } = await talos.osSettings(w1, ["volume"]);
   expect(Object.entries(volumes).filter(([, { phase }]) => phase !== "ready")).toEqual([
-    ["u-data", { phase: "failed", error: "no disks matched selector for volume" }],
+    [
+      "u-data",
+      { phase: "failed", type: "partition", error: "no disks matched selector for volume" },
+    ],
   ]);
 });
 

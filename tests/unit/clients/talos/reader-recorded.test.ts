@@ -5,7 +5,7 @@ import { inspectMachine } from "../../../../cli/init/inspect.ts";
 import { plainSchematic } from "../../../../lib/clients/talos/api.ts";
 import { findUndeclaredControlPlane } from "../../../../lib/rollout/actions/bootstrap.ts";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
-import { machineConfigs, printedResources, recordedCalls, serve } from "./fake-api.ts";
+import { machineConfigs, printedResources, recordedCalls, resources, serve } from "./fake-api.ts";
 import { c1, c2, c3, edited, recorded, talos, w1 } from "./replay.ts";
 
 vi.mock("../../../../lib/clients/talos/connection.ts");
@@ -205,6 +205,7 @@ describe("the resources that talosctl printed", () => {
       printedResources(
         edited(recorded("maintenance-get-discoveredvolumes"), '"name": "squashfs"', partition),
       ),
+      resources("blockdevices", {}),
     );
     expect(await talos.diskContents(c3, "maintenance")).toMatchObject([
       { parent: "/dev/sda", label: "c", format: "xfs", uuid: "b", bytes: 178651136 },

@@ -292,6 +292,30 @@ describe("disks", () => {
   });
 });
 
+test("a disk's contents include a partition of an MBR, which only the kernel lists", async () => {
+  const [disk, partition] = [{ type: "disk" }, { type: "partition" }];
+  serve(
+    resources("discoveredvolumes", {
+      vda: { ...disk, size: 9, name: "gpt" },
+      vda1: { ...partition, size: 4, offset: 2, name: "xfs", parent: "vda" },
+      vdb: { ...disk, size: 9, name: "" },
+    }),
+    resources("blockdevices", {
+      loop1: disk,
+      vda: disk,
+      vda1: { ...partition, parent: "vda" },
+      vdb: disk,
+      vdb1: { ...partition, parent: "vdb" },
+    }),
+  );
+  expect(await talos.diskContents(c1, "maintenance")).toEqual([
+    { device: "/dev/vda", format: "gpt", bytes: 9 },
+    { device: "/dev/vda1", parent: "/dev/vda", format: "xfs", bytes: 4, offset: 2 },
+    { device: "/dev/vdb", format: "", bytes: 9 },
+    { device: "/dev/vdb1", parent: "/dev/vdb" },
+  ]);
+});
+
 test("the kernel's command line comes from its resource, or else from its file", async () => {
   serve(
     nothing,

@@ -30,8 +30,10 @@ const answersOf = (name: ResourceType) =>
 const names = Object.keys(resourceTypes) as ResourceType[];
 const unrecorded = names.filter((name) => answersOf(name).length === 0);
 
-test("only the types that the recorded virtual machines lack have no recording", () => {
-  expect(unrecorded).toEqual(["pcidevices", "processors"]);
+// The recorded virtual machines have no PCI devices or processors, and were not asked for their
+// block devices.
+test("only the types that the recordings lack are untested here", () => {
+  expect(unrecorded).toEqual(["blockdevices", "pcidevices", "processors"]);
 });
 
 test.each(names.filter((name) => !unrecorded.includes(name)))(
