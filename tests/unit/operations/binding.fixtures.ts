@@ -4,6 +4,7 @@ import type { Binding } from "../../../lib/operations/binding.ts";
 
 export const limits = {
   nodes: { c1: "live" },
+  formats: {},
   kubernetes: "none",
   bootstraps: false,
   generations: {},
