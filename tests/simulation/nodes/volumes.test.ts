@@ -347,16 +347,16 @@ describe("STATE", () => {
     expectBoots(sim);
   });
 
-  test.each<[string, (sim: Simulation) => void]>([
-    ["alone", () => {}],
-    ["with an upgrade", (sim) => void Object.assign(sim.stack, { talosVersion: "v1.14.2" })],
-    ["with an edit that reboots", (sim) => sim.stack.patch("needsReboot")],
-  ])("gets no reboot with an unknown option, which can be taken back %s", async (_, alsoEdit) => {
+  test.each<[string, string, Patch[]]>([
+    ["alone", "v1.14.1", []],
+    ["with an upgrade", "v1.14.2", []],
+    ["with an edit that reboots", "v1.14.1", ["needsReboot"]],
+  ])("gets no reboot with an unknown option, which is taken back %s", async (_, version, more) => {
     const sim = await newCluster([state(nodeId)]);
     editWithoutCheck(sim, state(nodeId, invalid));
     expectStopped(await sim.reboot("w1"), ["refused", { check: "volume-encryption" }]);
-    declare(sim, state(nodeId));
-    alsoEdit(sim);
+    declare(sim, state(nodeId), ...more);
+    sim.stack.talosVersion = version;
     await converge(sim);
     expectBoots(sim);
   });
