@@ -48,7 +48,6 @@ const ephemeral = (provisioning: object) => document("VolumeConfig", "EPHEMERAL"
 
 test.each<[string, Patch, CheckName, RegExp | undefined]>([
   ["an address in the Service subnet", subnets, "address-overlap", /address-overlap/],
-  ["a volume on the full system disk", volume("system_disk"), "volume-room", /enough space/],
   ["a virtual IP on a missing link", vip("enp3s0"), "install-virtual-ip", undefined],
 ])("%s is refused, and fails if it is allowed", async (_, patch, check, failure) => {
   const sim = newCluster(patch);
@@ -338,37 +337,40 @@ describe("addresses", () => {
 
 describe("volumes", () => {
   const second = { diskSelector: { match: "!system_disk" } };
+  const etcd = (provisioning: object) => document("VolumeConfig", "ETCD", { provisioning });
+  const noRoom = (id: string) => new RegExp(`^refused \\[volume-disk].*${id} finds no room`);
   test.each<[string, Patch[], RegExp]>([
     [
-      "on the system disk by its path",
-      [volume('disk.dev_path == "/dev/sda"')],
-      /^refused \[volume-room].*fills/,
+      "on the full system disk",
+      [volume("system_disk")],
+      /^refused \[volume-disk].*EPHEMERAL fills/,
     ],
+    ["on the system disk by its path", [volume('disk.dev_path == "/dev/sda"')], noRoom("u-data")],
     ["on either disk", [volume('disk.transport == "sata"')], nothing],
     ["on the second disk", [volume("!system_disk")], nothing],
-    ["on no disk", [volume('disk.transport == "nvme"')], /^warned.*u-data selects none/],
+    ["on no disk", [volume('disk.transport == "nvme"')], /^refused.*u-data selects no disk/],
     ["beside a relative limit", [volume("system_disk"), ephemeral({ maxSize: "50%" })], nothing],
+    ["beside a reserve", [volume("system_disk"), ephemeral({ maxSize: "-21GiB" })], nothing],
     [
       "beside too high a limit",
       [volume("system_disk"), ephemeral({ maxSize: "50GiB" })],
-      /^refused \[disk-size].*64.0 GiB.*72.0 GiB/,
+      noRoom("u-data"),
     ],
     [
       "on the system disk, with EPHEMERAL elsewhere",
       [volume("system_disk"), ephemeral(second)],
       nothing,
     ],
-    [
-      "on EPHEMERAL's own disk",
-      [volume("!system_disk"), ephemeral(second)],
-      /^refused \[volume-room].*fills/,
-    ],
+    ["on EPHEMERAL's own disk", [volume("!system_disk"), ephemeral(second)], noRoom("u-data")],
     ["a directory", [document("UserVolumeConfig", "data", { volumeType: "directory" })], nothing],
     [
       "EPHEMERAL on no disk",
       [ephemeral({ diskSelector: { match: "disk.rotational" } })],
-      /^refused \[ephemeral-disk].*EPHEMERAL selects none/,
+      /^refused \[volume-disk].*EPHEMERAL selects no disk/,
     ],
+    ["ETCD with a limit", [etcd({ maxSize: "8GiB" })], nothing],
+    ["ETCD without a limit", [etcd({ minSize: "4GiB" })], noRoom("EPHEMERAL")],
+    ["ETCD larger than the disk", [etcd({ minSize: "99GiB", maxSize: "99GiB" })], noRoom("ETCD")],
   ])("%s", async (_, patches, expected) => {
     expect(await findingsOf(newCluster(...patches))).toMatch(expected);
   });
@@ -377,9 +379,16 @@ describe("volumes", () => {
     await converge(newCluster(volume("system_disk"), ephemeral({ maxSize: "30GiB" })));
   });
 
+  test("a volume without room fails if it is allowed", async () => {
+    const sim = newCluster(volume("system_disk"));
+    expectRefused(await sim.up(), "volume-disk", "check/volume-disk/c1/u-data");
+    sim.stack.allow = ["check/volume-disk/c1/u-data"];
+    expect((await sim.up()).error).toMatch(/enough space/);
+  });
+
   test.each([
-    [3e9, /^refused \[disk-size].*need 4.0 GiB/],
-    [8e9, /^warned.*below Talos's minimum/],
+    [3e9, noRoom("EPHEMERAL")],
+    [8e9, /^warned.*smaller than Talos's minimum/],
   ])("a system disk of %d bytes", async (size, expected) => {
     rewriteTalos("blockDevices", (disks) => disks.map((disk) => ({ ...disk, size })));
     expect(await findingsOf(newCluster())).toMatch(expected);

@@ -26,6 +26,7 @@ beforeEach(() =>
 
 const limits: Limits = {
   nodes: { c1: "upgrade" },
+  formats: {},
   kubernetes: "control-plane",
   bootstraps: true,
   generations: {},

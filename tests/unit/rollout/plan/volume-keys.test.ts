@@ -8,7 +8,12 @@ import {
   changedOsSettings,
   findIneffectiveSettings,
 } from "../../../../lib/machine-config/os-settings.ts";
-import { findLostVolumeKeys } from "../../../../lib/rollout/validation/removals.ts";
+import type { NodeSpec } from "../../../../lib/rollout/model/declared.ts";
+import type { ConfiguredNode } from "../../../../lib/rollout/observe/observe.ts";
+import { findLostVolumeKeys } from "../../../../lib/rollout/validation/volume-keys.ts";
+
+const refusalsOf = (active: string, machineConfig: string) =>
+  findLostVolumeKeys({ machineConfig } as NodeSpec, { active } as ConfiguredNode);
 
 const configFormats = {
   document: (keys: string) =>
@@ -25,7 +30,7 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
     [nodeId, "{ slot: 0, nodeID: {}, lockToState: true }"],
     ["{ slot: 0, static: { passphrase: a } }", "{ slot: 0, static: { passphrase: b } }"],
   ])("replacing the only key %s by %s is refused", (before, after) => {
-    expect(findLostVolumeKeys(config(before), config(after))).toMatchObject([
+    expect(refusalsOf(config(before), config(after))).toMatchObject([
       { severity: "refusal", message: expect.stringContaining("STATE would lose every key") },
     ]);
   });
@@ -44,7 +49,7 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
   });
 
   test("a key can be rotated in two runs", () => {
-    expect(findLostVolumeKeys(config(nodeId), config(`${nodeId}, ${tpm}`))).toEqual([]);
-    expect(findLostVolumeKeys(config(`${nodeId}, ${tpm}`), config(tpm))).toEqual([]);
+    expect(refusalsOf(config(nodeId), config(`${nodeId}, ${tpm}`))).toEqual([]);
+    expect(refusalsOf(config(`${nodeId}, ${tpm}`), config(tpm))).toEqual([]);
   });
 });
