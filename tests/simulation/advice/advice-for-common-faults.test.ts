@@ -106,7 +106,7 @@ describe("a volume that was encrypted by hand", () => {
     const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1, patches: [volume(tpm)] });
     sim.drift("w1", volume(tpm, passphrase));
     sim.wait(120);
-    expect(await previewText(sim)).toContain("a passphrase of UserVolumeConfig data is removed");
+    expect(await previewText(sim)).toContain("a passphrase of the volume u-data is removed");
   });
 });
 

@@ -152,7 +152,11 @@ describe("a lost quorum", () => {
 
   test("after an interrupted restore names no file that the restore has rescued", async () => {
     const sim = await Simulation.running();
-    sim.after("reset c3", () => sim.kill());
+    let resets = 0;
+    sim.after(
+      (call) => call.startsWith("reset ") && ++resets === 3,
+      () => sim.kill(),
+    );
     await sim.restore({ replace: true });
     sim.wait(200);
     const { preview } = await look(sim);
@@ -234,14 +238,19 @@ describe("no restore is advised", () => {
     "at any moment while %i members boot beside the new machines %j",
     async (controlPlane, added) => {
       const sim = await smallCluster({ controlPlane });
-      for (const [index, { hostname }] of sim.stack.nodes.entries())
-        sim.injectFor(5 + 40 * index, "powerOff", hostname);
+      const members = [...sim.stack.nodes];
       for (const hostname of added) sim.addNode(hostname);
       const screens: string[] = [];
-      do {
-        const { status, preview } = await look(sim);
-        screens.push(status, preview);
-      } while (!sim.cluster.hasApiServer);
+      // A look takes a while, so each outage is seen at only a few moments.
+      for (const gap of [10, 25, 40, 55]) {
+        for (const [index, { hostname }] of members.entries())
+          sim.injectFor(5 + gap * index, "powerOff", hostname);
+        do {
+          const { status, preview } = await look(sim);
+          screens.push(status, preview);
+        } while (!sim.cluster.hasApiServer);
+        sim.wait(300);
+      }
       expect(screens.join()).toContain("wait a few minutes");
       expect(screens.join()).not.toMatch(/restore|Refused/);
     },
@@ -307,7 +316,11 @@ test("a failed volume is reported without secrets, and stops no run", async () =
   const sim = await smallCluster({ workers: 0, patches: ["volume"] });
   const error = `no disk for "${secretMarker}-token"`;
   rewriteTalos("osSettings", () => ({ volumes: { "u-data": { phase: "failed", error } } }));
-  const { run, screens } = await expectEverywhere(sim, "volume u-data: no disk", "get disks");
+  const { run, screens } = await expectEverywhere(
+    sim,
+    "volume u-data: no disk",
+    "Check the node's disks",
+  );
   expect(screens).not.toContain(secretMarker);
   expect(run.outcome).toBe("succeeded");
 });

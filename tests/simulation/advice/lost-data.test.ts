@@ -255,7 +255,7 @@ describe("turning on disk encryption for all nodes", () => {
     const sim = await Simulation.running({ controlPlane });
     sim.stack.patch(encryption);
     const message = /undo your edit.*one node at a time.*only control plane node/;
-    expectStopped(await sim.up(), { check: "immutable-setting", message });
+    expectStopped(await sim.up(), { check: "volume-format", message });
     sim.stack.revert(encryption);
     return sim;
   }

@@ -276,7 +276,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
     sim.after("PATCH /api/v1/namespaces/kube-system/configmaps/phoebe-node-w1", () =>
       machine.disks.rename("sdb", "sda"),
     );
-    expectStopped(await sim.up(), ["exceeds-plan", "its install disk now has"]);
+    expectStopped(await sim.up(), ["exceeds-plan", "a disk that it would erase now has"]);
   });
 
   test("a reinstall stops if another partition replaces the one in the node's entry", async () => {

@@ -115,7 +115,11 @@ const edit: fc.Arbitrary<Edit> = fc.oneof(
   { weight: 3, arbitrary: record({ type: pick("set"), node, to: setting }) },
   {
     weight: 3,
-    arbitrary: record({ type: pick("key"), node, key: pick("tpm", "passphrase", "kms", "deadKms") }),
+    arbitrary: record({
+      type: pick("key"),
+      node,
+      key: pick("tpm", "passphrase", "kms", "deadKms"),
+    }),
   },
 );
 const roundOf = (edits: fc.Arbitrary<Edit[]>) =>
@@ -165,7 +169,7 @@ function patchesOf({ volumes, legacy, keys, option }: Wishes, kms = kmsAddress):
     kms: build.key.kms(2, kms),
     deadKms: build.key.kms(2, "https://dead.example:4050"),
   };
-  const chosen = keys.map((key) => known[key]);
+  const chosen = keys.map((key) => known[key]).sort((a, b) => a.slot - b.slot);
   const encryption = build.encrypted(chosen, option ? { options: [option] } : {});
   return [
     ...Object.entries(volumes).flatMap(([name, each]) => (each ? [documentOf(name, each)] : [])),
@@ -196,7 +200,7 @@ function withEdit(wishes: Wishes, edit: Edit, machine: Machine): Wishes {
       const isKms = (key: Key) => key === "kms" || key === "deadKms";
       const others = keys.filter((key) => key !== edit.key && !(isKms(key) && isKms(edit.key)));
       if (keys.length === 0) return wishes;
-      return { ...wishes, keys: keys.includes(edit.key) ? others : [...others, edit.key].sort() };
+      return { ...wishes, keys: keys.includes(edit.key) ? others : [...others, edit.key] };
     }
   }
 }

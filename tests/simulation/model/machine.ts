@@ -416,8 +416,12 @@ export class Machine {
     const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
     this.hasChosenNodeIp = runsServices && (this.hasChosenNodeIp || this.#matchesValidSubnets);
     const hasAddress = this.hasChosenNodeIp && !this.lacksNodeIp;
+    const refusesKernel = config?.changesKernelDefaults && this.bootConfig?.changesKernelDefaults;
     const isKubeletDown =
-      this.faults.has("kubeletDown") || !hasAddress || this.damage.value === "kubelet";
+      this.faults.has("kubeletDown") ||
+      refusesKernel ||
+      !hasAddress ||
+      this.damage.value === "kubelet";
     const kubeletWorks = !!config && !lacksImage && !config.breaks.kubelet && !isKubeletDown;
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
     const isPending = this.awaitsServingCertificate;

@@ -4,8 +4,10 @@ import { describe, expect, test } from "vitest";
 import { withLeaseIfAvailable } from "../../../lib/rollout/gates/lease.ts";
 import type { Context, Overrides } from "../../../lib/rollout/model/context.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
+import { assertSurvivesPowerCut } from "../generated/power-cut.ts";
 import type { Simulation } from "../simulation.ts";
 import { smallCluster } from "../support/helpers.ts";
+import { byName, on, userVolume, wholeDisk } from "../support/volumes.ts";
 
 const violation = /^baseline: w2 .* agent on w1 is broken/;
 
@@ -200,4 +202,28 @@ test.each<[string, (context: Context, sim: Simulation) => Promise<void>]>([
 ])("%s without the lease is a violation", async (_, change) => {
   const sim = await smallCluster();
   await expect(sim.command((context) => change(context, sim))).rejects.toThrow(/^lease:/);
+});
+
+test("a volume on a disk that no plan has named is a violation", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("volume", "w1");
+  await expect(applyUnchecked(sim, "w1")).rejects.toThrow(/^plan: Talos writes u-data to .dev.sdb/);
+});
+
+test("overwriting a disk with an MBR is a violation, even if the disk may be used", async () => {
+  const sim = await smallCluster();
+  sim.machine("w1").disks.add("sdc", { holds: "mbr" });
+  sim.stack.patch(userVolume("data", on(byName("sdc"))), "w1");
+  const allow = ["check/volume-disk/w1/u-data"];
+  await expect(applyUnchecked(sim, "w1", { allow })).rejects.toThrow(/^data: u-data overwrites/);
+});
+
+test.each([
+  ["a kubelet", { machine: { sysctls: { "kernel.panic": "0" } } }, /^power cut: w1 is not back/],
+  ["a volume", userVolume("data", wholeDisk(byName("sdb"))), /^power cut: u-data of w1/],
+])("the power cut finds an edit after which %s fails to start", async (_, patch, expected) => {
+  const sim = await smallCluster({ patches: ["volume"] });
+  sim.drift("w1", patch);
+  sim.wait(60);
+  expect(() => assertSurvivesPowerCut(sim)).toThrow(expected);
 });

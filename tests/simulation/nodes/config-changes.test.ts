@@ -330,8 +330,11 @@ describe.each([
   ["unknownModule", "module not found"],
   ["unknownSysctl", "no such file or directory"],
 ] as const)("a setting that Talos accepts but cannot put into effect (%s)", (patch, cause) => {
+  // Without these overrides, the preview refuses the volume.
+  const stack = { allow: ["c1", "w1"].map((node) => `check/volume-disk/${node}/u-unmatched`) };
+
   test("fails the edit that adds it, also after a kill", async () => {
-    const sim = await smallCluster();
+    const sim = await smallCluster({ stack });
     sim.stack.patch(patch, "w1");
     expectFailed(await sim.up(), ["rolled-back", cause]);
 
@@ -344,7 +347,7 @@ describe.each([
   });
 
   test("fails a first install", async () => {
-    expectFailed(await new Simulation({ controlPlane: 1, patches: [patch] }).up(), [
+    expectFailed(await new Simulation({ controlPlane: 1, patches: [patch], stack }).up(), [
       "verification-failed",
       cause,
     ]);
@@ -399,7 +402,7 @@ test("a label from during an API outage is set by the run that repairs the API",
 test("a rollback restores the last config read, without a later manual change", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
-  sim.stack.patch("unmatchedVolume", "w1");
+  sim.stack.patch("unknownModule", "w1");
   const isApply = (call: string, mutates: boolean) => mutates && call.startsWith("applyConfig w1");
   sim.before(isApply, () => sim.drift("w1", "label"));
   expectFailed(await sim.up(), ["rolled-back"]);

@@ -76,7 +76,7 @@ describe("a new cluster", () => {
       { dataPartition: "sda6" },
       [
         "disk-has-cluster",
-        { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda5") } },
+        { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda6") } },
       ],
     ],
     // Whoever answers at the address chooses these names, and the user runs the command.
@@ -541,6 +541,7 @@ describe("a node's initial config", () => {
     sim.wait(60);
     sim.stack.node("w1").generation++;
     sim.stack.patch("unmatchedVolume", "w1");
+    sim.stack.allow = ["check/volume-disk/w1/u-unmatched"];
     expectFailed(await sim.up(), ["verification-failed", "no disks matched"]);
   });
 });

@@ -50,7 +50,8 @@ test("a volume that fails with its old and its new config fails the edit, but no
     provisioning,
   };
   sim.stack.patch(edit, "w1");
-  expectFailed(await sim.up(), ["rolled-back", "no disks matched"]);
+  sim.stack.allow = ["check/volume-disk/w1/u-unmatched"];
+  expectFailed(await sim.up(), ["not-rolled-back", "no disks matched"]);
   sim.stack.revert(edit);
   await converge(sim);
 });

@@ -27,7 +27,7 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   {
     patch: "volume",
     fault: { volumes: { "u-data": { phase: "failed", error: mismatch } } },
-    cause: `volume u-data has no effect: ${mismatch}`,
+    cause: `volume u-data does not work: ${mismatch}`,
   },
 ])("a setting that stops working ($cause)", ({ patch, fault, cause }) => {
   async function breakingWhen(isBroken: (sim: Simulation) => boolean): Promise<Simulation> {
