@@ -148,7 +148,9 @@ function volumeProblem(
   const [obstacle] = Object.entries(volumes).find(([, each]) => cannotClear(each)) ?? [];
   if (phase === "waiting" && obstacle)
     return { reason: `it waits for the volume ${obstacle}, which has failed`, isPermanent: true };
-  return { reason: error || `it is ${phase}`, isPermanent: cannotClear({ phase, error }) };
+  // Talos says `missing` once it has probed all disks, and has not found an existing volume.
+  const isPermanent = cannotClear({ phase, error }) || (phase === "missing" && !createsDisks);
+  return { reason: error || `it is ${phase}`, isPermanent };
 }
 
 /**

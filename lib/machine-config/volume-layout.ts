@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import { memoize } from "../util/memoize.ts";
 import { valueAt } from "../util/values.ts";
 import { bytesOf } from "./install-disk.ts";
+import { pathOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
 import type { SettingName } from "./settings.ts";
@@ -43,7 +44,8 @@ export const isSystemVolume = (id: string) => /^[A-Z]+$/.test(id);
 /** Lists a config's volumes, in the order in which Talos creates them (`CompareVolumeConfigs`). */
 export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[] => {
   const documents = documentsIn(config);
-  const documentIds = ["STATE", "EPHEMERAL", ...directories].map((id) => `VolumeConfig ${id}`);
+  const kind = pathOf("systemVolumes", "document");
+  const documentIds = ["STATE", "EPHEMERAL", ...directories].map((id) => `${kind} ${id}`);
   // Talos creates IMAGECACHE only on request.
   const provisioned = [...readByDocument(documents, "volumeProvisioning")]
     .filter(([documentId, provisioning]) => provisioning || !isSystemVolume(volumeIdOf(documentId)))

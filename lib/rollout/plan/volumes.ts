@@ -46,14 +46,13 @@ export function formatsOnInstall(node: NodeSpec, disks: InstallDisks | undefined
 
 /**
  * Selects the edited volumes that only a boot sets up anew. Once Talos has chosen a device for a
- * volume, it keeps to that device. And if an existing volume has failed, the pods have started with
- * the empty directory in its place.
+ * volume, it keeps to that device. And while a volume has failed, pods start with the empty
+ * directory in its place.
  */
 const selectStuck = (node: NodeSpec, machine: ConfiguredNode) =>
   editedPlacementsOn(node, machine).filter(
     ({ status, outcome }) =>
-      outcome.type !== "kept" &&
-      (status?.device !== undefined || (status?.phase === "failed" && outcome.type === "found")),
+      outcome.type !== "kept" && (status?.device !== undefined || status?.phase === "failed"),
   );
 
 /** Adds the disks to the task that edits the volumes, or else to the first task that reboots. */
@@ -73,7 +72,7 @@ export function withVolumes(tasks: Task[], node: NodeSpec, machine: ConfiguredNo
 /** Says why the edit of a volume reboots a node. */
 export const explainVolumeReboot = (node: NodeSpec, machine: ConfiguredNode): Finding[] =>
   selectStuck(node, machine).map(({ volume }) =>
-    warning(`it needs a reboot, because only then do its pods get the volume ${volume.id} again`),
+    warning(`it needs a reboot, because only then do its pods get the volume ${volume.id}`),
   );
 
 /** Whether a boot with the active config would lock a node, or would lose one of its volumes. */

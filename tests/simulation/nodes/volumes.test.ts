@@ -451,6 +451,14 @@ describe("a failed volume", () => {
     expect(run.planText).toContain("Talos has not set up the volume u-data");
   });
 
+  test("gets a replaced disk with a reboot, so that no pod keeps the empty directory", async () => {
+    const { sim, w1 } = await withVolumes(userVolume("data", on(bySerial("disk-sdc"))));
+    w1.disks.replace("sdc");
+    cutPower(sim);
+    declare(sim, userVolume("data", on(bySerial("new-sdc"))));
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
+  });
+
   test("holds up a new volume, which does not wait for the timeout", async () => {
     const { sim, w1 } = await withVolumes(partition);
     w1.disks.remove("sdc");

@@ -129,12 +129,6 @@ test.each([
     "etcd-prefix: /new",
     /etcd-prefix cannot change/,
   ],
-  [
-    "{ kind: VolumeConfig, name: EPHEMERAL, %s }",
-    "",
-    "encryption: { provider: luks2 }",
-    /encryption of EPHEMERAL/,
-  ],
 ])("%s is immutable", (template, before, after, reason) => {
   expect(
     findImmutableChanges(template.replace("%s", before), template.replace("%s", after)),

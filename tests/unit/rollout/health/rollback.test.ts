@@ -21,6 +21,7 @@ const decide = (faults: Condition[], differences: Partial<FailedConfig> = {}) =>
     faults,
     wasApiDown: false,
     isOnlyControlPlaneNode: false,
+    mayLock: false,
     ...differences,
   });
 

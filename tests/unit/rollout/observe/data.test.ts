@@ -529,6 +529,7 @@ describe("a CloudNativePG instance", () => {
 
 describe("an installation", () => {
   const disks: InstallDisks = {
+    placements: [],
     all: [
       { dev_path: "/dev/sda" },
       { dev_path: "/dev/sdb", serial: "S1" },

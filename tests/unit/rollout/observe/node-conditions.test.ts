@@ -132,7 +132,7 @@ test.each([true, false])(
       isPermanent,
     });
     expect([found.message, !!found.isPermanent]).toEqual([
-      "volume data has no effect",
+      "its volume data does not work",
       isPermanent,
     ]);
   },
