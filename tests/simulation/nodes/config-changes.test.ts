@@ -330,11 +330,11 @@ describe.each([
   ["unknownModule", "module not found"],
   ["unknownSysctl", "no such file or directory"],
 ] as const)("a setting that Talos accepts but cannot put into effect (%s)", (patch, cause) => {
-  // Without these overrides, the preview refuses the volume.
-  const stack = { allow: ["c1", "w1"].map((node) => `check/volume-disk/${node}/u-unmatched`) };
+  // Without this override, the preview refuses the volume.
+  const allowing = (node: string) => ({ allow: [`check/volume-disk/${node}/u-unmatched`] });
 
   test("fails the edit that adds it, also after a kill", async () => {
-    const sim = await smallCluster({ stack });
+    const sim = await smallCluster({ stack: allowing("w1") });
     sim.stack.patch(patch, "w1");
     expectFailed(await sim.up(), ["rolled-back", cause]);
 
@@ -347,10 +347,8 @@ describe.each([
   });
 
   test("fails a first install", async () => {
-    expectFailed(await new Simulation({ controlPlane: 1, patches: [patch], stack }).up(), [
-      "verification-failed",
-      cause,
-    ]);
+    const sim = new Simulation({ controlPlane: 1, patches: [patch], stack: allowing("c1") });
+    expectFailed(await sim.up(), ["verification-failed", cause]);
   });
 
   test("is only a warning for an unrelated edit", async () => {
