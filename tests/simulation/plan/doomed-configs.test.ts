@@ -70,15 +70,18 @@ describe("the install disk", () => {
       [install({ disk: "/dev/sdz" })],
       /^refused \[install-disk].*no disk.*\/dev\/sda \(.+\), \/dev\/sdb/,
     ],
-    [
-      "a missing disk that the config may create",
-      [install({ disk: "/dev/md0" }), document("RAIDArrayConfig", { name: "boot" })],
-      /^warned.*no disk/,
-    ],
     ["several matches", [install({ diskSelector: { type: "ssd" } })], /^warned.*first, \/dev\/sda/],
     ["an unknown selector", [install({ diskSelector: { name: "a" } })], /^warned.*cannot tell/],
   ])("%s", async (_, patches, expected) => {
     expect(await findingsOf(new Simulation({ controlPlane: 1, patches }))).toMatch(expected);
+  });
+
+  test("a missing disk that the config may create", async () => {
+    const patches = [install({ disk: "/dev/md0" }), document("RAIDArrayConfig", { name: "boot" })];
+    const stack = { allow: ["check/volume-disk/c1/RAIDArrayConfig-boot"] };
+    const findings = await findingsOf(new Simulation({ controlPlane: 1, patches, stack }));
+    expect(findings).toMatch(/^warned.*no disk/m);
+    expect(findings).not.toContain("refused");
   });
 
   test("a read-only disk is refused", async () => {
