@@ -32,7 +32,6 @@ type runningTalos struct {
 	bootID         string
 	build          talosBuild // from the disk or the boot media
 	systemDiskPath string     // the system disk's path, or "" if Talos is not installed
-	lostDisk       string     // the name of the data disk that an injected fault has removed
 	runDir         string
 	faults         map[Fault]bool // the injected faults that were active at startup
 

@@ -59,8 +59,10 @@ func (d disk) createStandardDirectories() (err error) {
 func (d disk) state() string            { return filepath.Join(d.dir, "state") }
 func (d disk) installationFile() string { return filepath.Join(d.dir, "machine.json") }
 
+// wipe erases the system disk.
 func (d disk) wipe() error {
 	return errors.Join(
+		d.eraseSystemDisk(),
 		os.RemoveAll(d.state()), os.RemoveAll(d.ephemeral()), os.RemoveAll(d.installationFile()),
 	)
 }

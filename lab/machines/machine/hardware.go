@@ -87,6 +87,23 @@ func (h Hardware) specs(resourceType string) ([]resource.Resource, error) {
 	return all, nil
 }
 
+// layout returns what is on the model's disks before the machine has run.
+func (h Hardware) layout() (l layout, err error) {
+	volumes, err := h.specs("discoveredvolumes")
+	for _, volume := range volumes {
+		spec := *volume.(*block.DiscoveredVolume).TypedSpec()
+		spec.DevPath = "/dev/" + volume.Metadata().ID()
+
+		if spec.Parent != "" {
+			spec.ParentDevPath = "/dev/" + spec.Parent
+		}
+
+		l = append(l, &region{DiscoveredVolumeSpec: spec})
+	}
+
+	return l, err
+}
+
 // hasDefaultHardware reports whether the machine's options name no hardware model.
 func (m *Machine) hasDefaultHardware() bool { return m.Options.Hardware == "" }
 
@@ -99,8 +116,8 @@ func (m *Machine) preinstall() error {
 	return m.disk.setInstallation(installation{Device: m.hardware.Installed, Active: &m.bootMedia})
 }
 
-// publishHardware publishes the model's resources. Its volumes are left to publishVolumes, which
-// combines them with Talos's partitions.
+// publishHardware publishes the model's resources. Its volumes are left to publishVolumes, because
+// Talos changes them.
 func (t *runningTalos) publishHardware() error {
 	for resourceType := range t.hardware.Resources {
 		found, err := t.hardware.specs(resourceType)

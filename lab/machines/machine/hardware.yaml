@@ -55,6 +55,8 @@ nuc:
         type: partition
         parent: nvme0n1
         name: xfs
+        partition_index: 1
+        offset: 1048576
         size: 2000397795328
         partition_label: longhorn
         partition_uuid: 5b1f7c52-90d3-4e0a-8c61-7a2e4d9f3b10
@@ -114,18 +116,24 @@ ryzen:
         type: partition
         parent: nvme0n1
         name: vfat
+        partition_index: 1
+        offset: 1048576
         size: 104857600
         partition_label: EFI system partition
         partition_uuid: c3a81e07-2f6b-4d95-b0e4-19d7f5a6c821
       nvme0n1p2:
         type: partition
         parent: nvme0n1
+        partition_index: 2
+        offset: 105906176
         size: 16777216
         partition_label: Microsoft reserved partition
         partition_uuid: 8e4d2b69-71ac-4f38-9d50-e6b3c0a7f412
       nvme0n1p3:
         type: partition
         parent: nvme0n1
+        partition_index: 3
+        offset: 122683392
         size: 511987122176
         partition_label: Basic data partition
         partition_uuid: 1d97f0c4-5e3a-4b82-a7f6-40c8e2b5d933

@@ -124,7 +124,7 @@ func (t *runningTalos) installDisk(cfg config.Provider) (string, error) {
 	} else {
 		declared, err := cfg.Machine().Install().DiskMatchExpression()
 		if err != nil || declared == nil {
-			return cfg.Machine().Install().Disk(), err
+			return t.resolveDisk(cfg.Machine().Install().Disk()), err
 		}
 
 		selector = declared

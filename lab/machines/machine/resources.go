@@ -33,7 +33,8 @@ import (
 
 // resourceTypes are the Talos resources that the lab serves to `talosctl get`.
 var resourceTypes = []meta.ResourceWithRD{
-	&block.Disk{}, &block.DiscoveredVolume{}, &block.SystemDisk{}, &block.VolumeStatus{},
+	&block.Device{}, &block.Disk{}, &block.DiscoveredVolume{}, &block.SystemDisk{},
+	&block.VolumeStatus{},
 	&cluster.Member{}, &configres.MachineConfig{},
 	&hardware.MemoryModule{}, &hardware.PCIDevice{}, &hardware.Processor{},
 	&hardware.SystemInformation{},
@@ -206,23 +207,23 @@ func (t *runningTalos) extensionStatuses() (all []resource.Resource) {
 func (t *runningTalos) applyLoseDiskFault() error {
 	disks, err := safe.StateListAll[*block.Disk](context.Background(), t.state)
 	if err != nil || !t.bootedWithFault(faultLoseDisk) {
-		t.lostDisk = ""
-
 		return err
 	}
 
+	lostDisk := ""
+
 	for disk := range disks.All() {
 		if spec := disk.TypedSpec(); spec.DevPath != t.systemDiskPath && spec.Transport != "usb" {
-			t.lostDisk = max(t.lostDisk, disk.Metadata().ID())
+			lostDisk = max(lostDisk, disk.Metadata().ID())
 		}
 	}
 
-	if t.lostDisk == "" {
+	if lostDisk == "" {
 		return nil
 	}
 
 	return t.state.Destroy(
-		context.Background(), block.NewDisk(block.NamespaceName, t.lostDisk).Metadata(),
+		context.Background(), block.NewDisk(block.NamespaceName, lostDisk).Metadata(),
 	)
 }
 

@@ -1,136 +1,311 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"strings"
+	"fmt"
+	"slices"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/cosi-project/runtime/pkg/safe"
+	"github.com/google/uuid"
 	blockpb "github.com/siderolabs/talos/pkg/machinery/api/resource/definitions/block"
-	"github.com/siderolabs/talos/pkg/machinery/cel"
 	"github.com/siderolabs/talos/pkg/machinery/cel/celenv"
 	"github.com/siderolabs/talos/pkg/machinery/config/config"
-	blockconfig "github.com/siderolabs/talos/pkg/machinery/config/types/block"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"github.com/siderolabs/talos/pkg/machinery/proto"
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 )
 
-// configuredVolumeStatuses returns a status for each volume in the config. Sizes are not simulated.
-func (t *runningTalos) configuredVolumeStatuses() (all []resource.Resource) {
-	cfg := t.config()
-	if cfg == nil || t.systemDiskPath == "" {
-		return nil
+// volumeManager finds, creates and formats volumes, with the rules and the errors of Talos's
+// controllers/block/internal/volumes. It grows no partition, and checks no encryption key.
+type volumeManager struct {
+	*runningTalos
+
+	layout layout
+	disks  []*blockpb.DiskSpec
+}
+
+func (t *runningTalos) newVolumeManager(installed installation) (*volumeManager, error) {
+	l, err := t.loadLayout(installed)
+	disks, listErr := safe.StateListAll[*block.Disk](context.Background(), t.state)
+
+	if err = errors.Join(err, listErr); err != nil {
+		return nil, err
 	}
 
-	for _, volume := range cfg.UserVolumeConfigs() {
-		all = append(
-			all, t.provision(constants.UserVolumePrefix+volume.Name(), volume.Provisioning()),
-		)
-	}
+	m := &volumeManager{runningTalos: t, layout: l}
 
-	for _, volume := range cfg.RawVolumeConfigs() {
-		all = append(
-			all, t.provision(constants.RawVolumePrefix+volume.Name(), volume.Provisioning()),
-		)
-	}
-
-	for _, volume := range cfg.SwapVolumeConfigs() {
-		all = append(
-			all, t.provision(constants.SwapVolumePrefix+volume.Name(), volume.Provisioning()),
-		)
-	}
-
-	for _, volume := range cfg.ExistingVolumeConfigs() {
-		all = append(all, readyVolume(constants.ExistingVolumePrefix+volume.Name()))
-	}
-
-	if t.talosAtLeast("v1.14") {
-		// Talos's validation reads these statuses to reject a config that changes a system volume
-		// from a directory to a partition.
-		for _, name := range config.PromotableSystemVolumeNames {
-			volume, _ := cfg.Volumes().ByName(name)
-			all = append(all, t.provision(name, volume.Provisioning()))
+	for disk := range disks.All() {
+		spec := &blockpb.DiskSpec{}
+		if err := proto.ResourceSpecToProto(disk, spec); err != nil {
+			return nil, err
 		}
+
+		m.disks = append(m.disks, spec)
+		m.layout.wholeDisk(spec.GetDevPath()).Size = spec.GetSize()
+	}
+
+	return m, nil
+}
+
+// diskOf returns the disk that a region is on, or nil if the machine has lost that disk.
+func (m *volumeManager) diskOf(r *region) *blockpb.DiskSpec {
+	for _, disk := range m.disks {
+		if disk.GetDevPath() == r.disk() {
+			return disk
+		}
+	}
+
+	return nil
+}
+
+// attached returns the regions that Talos can see.
+func (m *volumeManager) attached() layout {
+	isLost := func(r *region) bool { return m.diskOf(r) == nil }
+
+	return slices.DeleteFunc(slices.Clone(m.layout), isLost)
+}
+
+// statuses returns the status of META and, on a configured node, of the config's volumes.
+func (m *volumeManager) statuses() []resource.Resource {
+	wanted := []volumeConfig{
+		{id: constants.MetaPartitionLabel, volumeType: block.VolumeTypePartition},
+	}
+
+	if cfg := m.config(); cfg != nil && m.systemDiskPath != "" {
+		wanted = append(wanted, m.volumeConfigs(cfg)...)
+	}
+
+	all := make([]resource.Resource, len(wanted))
+	for i, v := range wanted {
+		all[i] = m.status(v)
 	}
 
 	return all
 }
 
-func readyVolume(id string) *block.VolumeStatus {
-	status := block.NewVolumeStatus(block.NamespaceName, id)
-	status.TypedSpec().Phase = block.VolumePhaseReady
-
-	return status
-}
-
-// provision returns a volume's status. A ready volume is left alone, because Talos uses the disk
-// selector only to create one.
-func (t *runningTalos) provision(
-	id string, wanted config.VolumeProvisioningConfig,
-) resource.Resource {
-	current, err := safe.StateGetByID[*block.VolumeStatus](context.Background(), t.state, id)
+// status sets up a volume. As in Talos, a ready volume is left alone until the next boot, even if
+// its config has changed or its disk has been wiped.
+func (m *volumeManager) status(v volumeConfig) *block.VolumeStatus {
+	current, err := safe.StateGetByID[*block.VolumeStatus](context.Background(), m.state, v.id)
 	if err == nil && current.TypedSpec().Phase == block.VolumePhaseReady {
 		return current
 	}
 
-	status := readyVolume(id)
+	status := block.NewVolumeStatus(block.NamespaceName, v.id)
 	spec := status.TypedSpec()
+	spec.Type, spec.Phase = v.volumeType, block.VolumePhaseReady
 
-	if !blockconfig.ProvisioningRequested(wanted) {
-		spec.Type = block.VolumeTypeDirectory
+	if err == nil {
+		spec.Type = current.TypedSpec().Type // Talos sets the type only when it creates the status
 	}
 
-	if selector, ok := wanted.DiskSelector().Get(); ok {
-		if spec.ParentLocation, err = t.selectDisk(selector); err != nil {
-			spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, err.Error()
-		} else if id != strings.ToUpper(id) && lacksRoom(t.config(), selector) {
-			spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, "no disks matched for volume "+
-				"(1 matched selector): 1 have not enough space, 0 have wrong format, 0 have other issues"
-		}
+	if v.volumeType == block.VolumeTypeDirectory {
+		return status
+	}
+
+	if v.id == constants.EphemeralPartitionLabel {
+		spec.MountSpec.TargetPath = constants.EphemeralMountPoint
+	}
+
+	found, err := m.locate(v)
+	if found == nil && err == nil && !v.selector.IsZero() {
+		found, err = m.createPartition(v)
+	}
+
+	if found != nil {
+		spec.Location, spec.ParentLocation = found.DevPath, found.ParentDevPath
+		spec.PartitionIndex, spec.PartitionUUID = int(found.PartitionIndex), found.PartitionUUID
+		spec.SetSize(found.Size)
+		err = format(found, v, spec)
+	}
+
+	if err != nil {
+		spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, err.Error()
+	} else if found == nil {
+		spec.Phase = block.VolumePhaseMissing
 	}
 
 	return status
 }
 
-// lacksRoom reports whether a volume needs the system disk, and EPHEMERAL fills that. Only Talos's
-// own volumes, whose names are in capitals, are created before it.
-func lacksRoom(cfg config.Config, selector cel.Expression) bool {
-	ephemeral, _ := cfg.Volumes().ByName(constants.EphemeralPartitionLabel)
-	wanted := ephemeral.Provisioning()
-	other, hasSelector := wanted.DiskSelector().Get()
+// locate returns the region that already holds a volume, or nil.
+func (m *volumeManager) locate(v volumeConfig) (*region, error) {
+	switch {
+	case !v.existing.IsZero():
+		return m.locateExisting(v)
+	case v.volumeType == block.VolumeTypeDisk:
+		disks, err := m.selectDisks(v)
+		if err != nil {
+			return nil, err
+		}
 
-	return selector.String() == "system_disk" && (!hasSelector || other.String() == "system_disk") &&
-		!wanted.MaxSize().IsPresent() && !wanted.RelativeMaxSize().IsPresent()
+		if len(disks) > 1 {
+			return nil, fmt.Errorf(
+				"multiple disks matched locator for disk volume; matched disks: %v", disks,
+			)
+		}
+
+		return m.layout.wholeDisk(disks[0]), nil
+	case v.index > 0:
+		disks, err := m.selectDisks(v)
+
+		return m.layout.find(func(r *region) bool {
+			return slices.Contains(disks, r.ParentDevPath) && r.PartitionIndex == v.index
+		}), err
+	default:
+		return m.attached().find(func(r *region) bool { return r.PartitionLabel == v.id }), nil
+	}
 }
 
-// selectDisk returns the path of the first disk that matches a CEL selector.
-func (t *runningTalos) selectDisk(selector cel.Expression) (string, error) {
-	disks, err := safe.StateListAll[*block.Disk](context.Background(), t.state)
+func (m *volumeManager) locateExisting(v volumeConfig) (*region, error) {
+	for _, r := range m.attached() {
+		spec := &blockpb.DiscoveredVolumeSpec{}
+		if err := proto.ResourceSpecToProto(r.resource(), spec); err != nil {
+			return nil, err
+		}
+
+		variables := map[string]any{"volume": spec, "disk": m.diskOf(r)}
+		if matches, err := v.existing.EvalBool(celenv.VolumeLocator(), variables); err != nil {
+			return nil, fmt.Errorf("error evaluating volume locator: %w", err)
+		} else if matches {
+			return r, nil
+		}
+	}
+
+	return nil, nil
+}
+
+// selectDisks returns the paths of the disks that a volume's selector matches. It fails if there
+// are none. Talos does not define system_disk for the selector of a whole disk.
+func (m *volumeManager) selectDisks(v volumeConfig) (paths []string, err error) {
+	for _, disk := range m.disks {
+		variables := map[string]any{"disk": disk}
+		if v.volumeType != block.VolumeTypeDisk {
+			variables["system_disk"] = disk.GetDevPath() == m.systemDiskPath
+		}
+
+		if matches, err := v.selector.EvalBool(celenv.DiskLocator(), variables); err != nil {
+			return nil, fmt.Errorf("error evaluating disk locator: %w", err)
+		} else if matches {
+			paths = append(paths, disk.GetDevPath())
+		}
+	}
+
+	if len(paths) == 0 {
+		return nil, errors.New("no disks matched selector for volume")
+	}
+
+	return paths, nil
+}
+
+// createPartition creates a volume's partition on the first selected disk that has room for it.
+func (m *volumeManager) createPartition(v volumeConfig) (*region, error) {
+	paths, err := m.selectDisks(v)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 
+	wrongFormat := 0
+
+	for _, path := range paths {
+		disk := m.layout.wholeDisk(path)
+		if disk.Name != "" && disk.Name != "gpt" {
+			wrongFormat++
+
+			continue
+		}
+
+		gaps := m.layout.gaps(disk)
+
+		available := gaps[len(gaps)-1].size
+		if available < max(v.partition.MinSize, 1) {
+			continue
+		}
+
+		limit, err := v.partition.ResolveMaxSize(available)
+		if err != nil {
+			return nil, fmt.Errorf("error creating partition: error resolving max size: %w", err)
+		}
+
+		size := min(cmp.Or(limit, available), available)
+		smallest := gaps[slices.IndexFunc(gaps, func(g gap) bool { return g.size >= size })]
+
+		return m.layout.addPartition(disk, v.partition.Label, gap{smallest.offset, size}), nil
+	}
+
+	return nil, fmt.Errorf("no disks matched for volume (%d matched selector): "+
+		"%d have not enough space, %d have wrong format, 0 have other issues",
+		len(paths), len(paths)-wrongFormat, wrongFormat)
+}
+
+// format encrypts and formats a blank region, and fails if the region holds something else.
+func format(r *region, v volumeConfig, status *block.VolumeStatusSpec) error {
+	content := &r.Name
+
+	if v.encryption != nil {
+		if r.Name != "" && r.Name != "luks" {
+			return fmt.Errorf("block dev type mismatch: %s != luks", r.Name)
+		}
+
+		r.Name, content = "luks", &r.Encrypted
+		describeEncryption(v.encryption, status)
+	}
+
+	switch {
+	case v.filesystem == block.FilesystemTypeNone:
+		status.Filesystem, _ = block.FilesystemTypeString(*content)
+
+		return nil
+	case *content == "" || *content == "swap":
+		*content, r.UUID = v.filesystem.String(), uuid.NewString()
+		if v.filesystem == block.FilesystemTypeSwap {
+			*content = "swap"
+		}
+	case *content != v.filesystem.String():
+		return fmt.Errorf("filesystem type mismatch: %s != %s", *content, v.filesystem)
+	}
+
+	status.Filesystem = v.filesystem
+
+	return nil
+}
+
+// describeEncryption reports that the first key has opened a volume.
+func describeEncryption(encryption config.EncryptionConfig, status *block.VolumeStatusSpec) {
+	status.EncryptionProvider = encryption.Provider()
+
+	var types []string
+
+	for _, key := range encryption.Keys() {
+		status.EncryptionSlot = cmp.Or(status.EncryptionSlot, new(key.Slot()))
+
+		switch {
+		case key.Static() != nil:
+			types = append(types, block.EncryptionKeyStatic.String())
+		case key.NodeID() != nil:
+			types = append(types, block.EncryptionKeyNodeID.String())
+		case key.KMS() != nil:
+			types = append(types, block.EncryptionKeyKMS.String())
+		default:
+			types = append(types, block.EncryptionKeyTPM.String())
+		}
+	}
+
+	slices.Sort(types)
+	status.ConfiguredEncryptionKeys = slices.Compact(types)
+}
+
+// resolveDisk returns the device path of a disk that may be given by a link in /dev/disk.
+func (t *runningTalos) resolveDisk(path string) string {
+	disks, _ := safe.StateListAll[*block.Disk](context.Background(), t.state)
 	for disk := range disks.All() {
-		spec := &blockpb.DiskSpec{}
-		if err := proto.ResourceSpecToProto(disk, spec); err != nil {
-			return "", err
-		}
-
-		isSystemDisk := spec.GetDevPath() == t.systemDiskPath
-		variables := map[string]any{"disk": spec, "system_disk": isSystemDisk}
-		if matches, err := selector.EvalBool(celenv.DiskLocator(), variables); matches ||
-			err != nil {
-			return spec.GetDevPath(), err
+		if slices.Contains(disk.TypedSpec().Symlinks, path) {
+			return disk.TypedSpec().DevPath
 		}
 	}
 
-	// Real configs select data disks that the lab does not have, so assume that they exist. Tests
-	// put "no_such" in a selector to make it fail.
-	if !strings.Contains(selector.String(), "no_such") {
-		return t.systemDiskPath, nil
-	}
-
-	return "", errors.New("no disks matched selector for volume")
+	return path
 }

@@ -129,7 +129,7 @@ func (l *lab) firewall() {
 	require.Eventually(l.t, connects, waitTimeout, pollInterval)
 }
 
-// The simulator treats a disk or module whose name contains "no_such" as missing.
+// The simulator treats a module whose name contains "no_such" as missing.
 func (l *lab) ineffectiveSettings() {
 	volume := func(name, match string) string {
 		return document("UserVolumeConfig",
