@@ -93,9 +93,13 @@ func typeOf(goType reflect.Type) string {
 		return "string"
 	}
 
+	if goType.Kind() == reflect.Pointer {
+		return typeOf(goType.Elem())
+	}
+
 	types := map[reflect.Kind]string{
 		reflect.String: "string", reflect.Bool: "boolean", reflect.Slice: "array",
-		reflect.Struct: "object", reflect.Map: "object", reflect.Pointer: "object",
+		reflect.Struct: "object", reflect.Map: "object",
 	}
 
 	return cmp.Or(types[goType.Kind()], "number")
