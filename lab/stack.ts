@@ -154,7 +154,7 @@ function chooseEndpoint({ endpoint, nodes }: Cluster, previous: unknown): string
 
 /** The overrides for the checks that compare a config with a machine's links, addresses and disks. */
 function hardwareOverridesOf(hostname: string): string[] {
-  const ofNode = ["install-link", "install-virtual-ip", "virtual-ip-link"] as const;
+  const ofNode = ["install-link", "install-virtual-ip", "virtual-ip-link", "volume-disk"] as const;
   return [
     ...ofNode.map((check) => overrideFor(check, hostname)),
     ...["kubelet", "etcd"].flatMap((service) => [

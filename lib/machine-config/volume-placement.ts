@@ -98,7 +98,7 @@ export async function placeVolumes(
         : undefined;
     const isReady = status?.phase === "ready";
     const inUse = storage.contents.find(({ device }) => isReady && device === status.device);
-    const isInUse = isReady && (inUse !== undefined || !status.device);
+    const isInUse = inUse !== undefined || (isReady && status.type === "directory");
     const formerDisk = formerDisks[volume.id];
     const search = { ...storage, volume, status, inUse, matches, formerDisk };
     placements.push({ volume, status, isInUse, outcome: find(search) ?? create(search, gapsLeft) });

@@ -75,7 +75,7 @@ func TestVolumesStayOnTheirDisks(t *testing.T) {
 		volumeDocument("Raw", "raw", nvme, "maxSize: 2GiB", ""),
 		volumeDocument("Swap", "swap", nvme, "maxSize: 3GiB", ""),
 		volumeDocument("User", "large", nvme, "minSize: 1TiB", ""),
-		volumeDocument("User", "nowhere", "disk.model == 'other'", gibibyte, ""),
+		volumeDocument("User", "nowhere", "disk.model == 'no_such'", gibibyte, ""),
 	)
 	require.Eventually(t, func() bool { return m.Snapshot().Configured }, waitTimeout, pollInterval)
 

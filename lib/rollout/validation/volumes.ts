@@ -47,13 +47,11 @@ export const pendingPlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
 /** Refuses each of these volumes that Talos could not set up as it is declared. */
 export function checkPlacements(node: NodeSpec, placements: readonly Placement[]): Finding[] {
   return placements.flatMap((placement) => {
-    const { volume, outcome } = placement;
     const problem = describeProblem(node, placement);
     if (!problem) return [];
-    if (outcome.type === "conflict") return refuseConflict(placement, problem);
-    const subject = `${node.hostname}/${volume.id}`;
+    if (placement.outcome.type === "conflict") return refuseConflict(placement, problem);
     const fix = edit(`Correct the volume's selector or size. See ${runbook.disks}.`);
-    return refusal({ check: "volume-disk", subject }, problem, fix);
+    return refusal("volume-disk", problem, fix);
   });
 }
 

@@ -234,7 +234,7 @@ describe("a config that ends an outage, but does not take full effect,", () => {
 
   test("is not mistaken for a manual change when it is reverted", async () => {
     const sim = await withPendingRepair("unmatchedVolume");
-    sim.stack.allow = ["check/volume-disk/c1/u-unmatched"];
+    sim.stack.allow = ["check/volume-disk/c1"];
     expectFailed(await sim.up(), ["not-rolled-back", "does not work"]);
     sim.stack.revert("unmatchedVolume");
     await converge(sim);

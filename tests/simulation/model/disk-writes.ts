@@ -39,7 +39,7 @@ export class DiskWrites {
         .flatMap((format) => (format.volume === id ? format.disks.map((disk) => disk.id) : []));
       if (installs) named.push(system.serial);
       // A restore has no plan, and installs what the stack declares.
-      if (run.isRestore || namesIn(run).includes(`check/volume-disk/${hostname}/${id}`))
+      if (run.isRestore || namesIn(run).includes(`check/volume-disk/${hostname}`))
         disks.set(id, "any");
       else if (named.length > 0) disks.set(id, named);
     }

@@ -214,7 +214,7 @@ test("overwriting a disk with an MBR is a violation, even if the disk may be use
   const sim = await smallCluster();
   sim.machine("w1").disks.add("sdc", { holds: "mbr" });
   sim.stack.patch(userVolume("data", on(byName("sdc"))), "w1");
-  const allow = ["check/volume-disk/w1/u-data"];
+  const allow = ["check/volume-disk/w1"];
   await expect(applyUnchecked(sim, "w1", { allow })).rejects.toThrow(/^data: u-data overwrites/);
 });
 

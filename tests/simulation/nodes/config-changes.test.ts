@@ -331,7 +331,7 @@ describe.each([
   ["unknownSysctl", "no such file or directory"],
 ] as const)("a setting that Talos accepts but cannot put into effect (%s)", (patch, cause) => {
   // Without this override, the preview refuses the volume.
-  const allowing = (node: string) => ({ allow: [`check/volume-disk/${node}/u-unmatched`] });
+  const allowing = (node: string) => ({ allow: [`check/volume-disk/${node}`] });
 
   test("fails the edit that adds it, also after a kill", async () => {
     const sim = await smallCluster({ stack: allowing("w1") });

@@ -541,7 +541,7 @@ describe("a node's initial config", () => {
     sim.wait(60);
     sim.stack.node("w1").generation++;
     sim.stack.patch("unmatchedVolume", "w1");
-    sim.stack.allow = ["check/volume-disk/w1/u-unmatched"];
+    sim.stack.allow = ["check/volume-disk/w1"];
     expectFailed(await sim.up(), ["verification-failed", "no disks matched"]);
   });
 });

@@ -159,7 +159,7 @@ describe("a new volume", () => {
     const { sim } = await withVolumes();
     declare(sim, ...patches);
     const run = await sim.up();
-    expectRefused(run, "volume-disk", "check/volume-disk/w1/u-data");
+    expectRefused(run, "volume-disk", "check/volume-disk/w1");
     expect(run.error).toContain(message);
   });
 
@@ -167,7 +167,7 @@ describe("a new volume", () => {
     const { sim } = await withVolumes();
     const provisioning = { volumeSelector: { match: "!system_disk" } };
     declare(sim, { apiVersion: "v1alpha1", kind: "RAIDArrayConfig", name: "md", provisioning });
-    expectRefused(await sim.up(), "volume-disk", "check/volume-disk/w1/RAIDArrayConfig-md");
+    expectRefused(await sim.up(), "volume-disk", "check/volume-disk/w1");
   });
 
   test("is not put on a disk that the confirmed preview did not name", async () => {
@@ -474,7 +474,7 @@ describe("a failed volume", () => {
     w1.disks.remove("sdc");
     cutPower(sim);
     declare(sim, userVolume("data", on(byName("sdx"))));
-    const run = await sim.up({ allow: ["check/volume-disk/w1/u-data"] });
+    const run = await sim.up({ allow: ["check/volume-disk/w1"] });
     expectFailed(run, ["not-rolled-back", { about: "failing with its previous config too" }]);
   });
 

@@ -78,7 +78,7 @@ describe("the install disk", () => {
 
   test("a missing disk that the config may create", async () => {
     const patches = [install({ disk: "/dev/md0" }), document("RAIDArrayConfig", { name: "boot" })];
-    const stack = { allow: ["check/volume-disk/c1/RAIDArrayConfig-boot"] };
+    const stack = { allow: ["check/volume-disk/c1"] };
     const findings = await findingsOf(new Simulation({ controlPlane: 1, patches, stack }));
     expect(findings).toMatch(/^warned.*no disk/m);
     expect(findings).not.toContain("refused");

@@ -381,8 +381,8 @@ describe("volumes", () => {
 
   test("a volume without room fails if it is allowed", async () => {
     const sim = newCluster(volume("system_disk"));
-    expectRefused(await sim.up(), "volume-disk", "check/volume-disk/c1/u-data");
-    sim.stack.allow = ["check/volume-disk/c1/u-data"];
+    expectRefused(await sim.up(), "volume-disk", "check/volume-disk/c1");
+    sim.stack.allow = ["check/volume-disk/c1"];
     expect((await sim.up()).error).toMatch(/enough space/);
   });
 

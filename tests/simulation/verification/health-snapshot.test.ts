@@ -50,7 +50,7 @@ test("a volume that fails with its old and its new config fails the edit, but no
     provisioning,
   };
   sim.stack.patch(edit, "w1");
-  sim.stack.allow = ["check/volume-disk/w1/u-unmatched"];
+  sim.stack.allow = ["check/volume-disk/w1"];
   expectFailed(await sim.up(), ["not-rolled-back", "no disks matched"]);
   sim.stack.revert(edit);
   await converge(sim);
