@@ -238,8 +238,13 @@ export async function playVolumes(sim: Simulation, story: VolumeStory, tally: Ta
   return "volumes";
 }
 
-/** Declares the wishes, in the order of the machines. The other patches stay. */
-function declare({ stack, cluster }: Simulation, wishes: readonly Wishes[]): void {
+/**
+ * Declares the wishes, in the order of the machines. The other patches stay. The user allows a new
+ * address of the KMS only if that address is correct.
+ */
+function declare({ stack, cluster, user }: Simulation, wishes: readonly Wishes[]): void {
+  const correct = stack.nodes.filter((_, index) => wishes[index]?.keys.includes("kms"));
+  user.exported = { allow: correct.map(({ hostname }) => `check/kms-address/${hostname}`) };
   for (const [index, node] of stack.nodes.entries()) {
     const others = node.patches.filter((patch) => typeof patch === "string");
     node.patches = [...others, ...patchesOf(wishes[index] as Wishes, cluster.kmsAddresses[0])];
@@ -302,18 +307,13 @@ async function playRound(sim: Simulation, before: Wishes[], round: Round, tally:
 
 /** Does what a round has besides its edits. Returns a function that tells if the swap has come. */
 function prepareRound(sim: Simulation, round: Round, swapping: Machine | undefined) {
-  const { stack, cluster, user } = sim;
-  const allow: string[] = [];
+  const { stack, cluster } = sim;
   if (round.reboot === "upgrade" && cluster.exists)
     stack.talosVersion = stack.talosVersion.replace(/\d+$/, (patch) => `${Number(patch) + 1}`);
   if (round.reboot === "patch" && stack.nodes[0]?.patches.includes("needsReboot"))
     stack.revert("needsReboot");
   else if (round.reboot === "patch") stack.patch("needsReboot");
-  if (round.movesKms) {
-    sim.moveKms(`https://kms-${cluster.nextId()}.example:4050`);
-    allow.push(...stack.nodes.map(({ hostname }) => `check/kms-address/${hostname}`));
-  }
-  user.exported = { allow };
+  if (round.movesKms) sim.moveKms(`https://kms-${cluster.nextId()}.example:4050`);
   if (cluster.exists) swapping?.disks.swapAtNextBoot("sdc", "sdd");
   const changes = swapping?.disks.changes;
   return () => swapping?.disks.changes !== changes;
