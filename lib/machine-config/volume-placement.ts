@@ -20,7 +20,7 @@ export interface Storage {
 }
 
 /** A disk that Talos may write a new volume to. */
-export interface Target {
+interface Target {
   readonly disk: Disk;
   /** Whether Talos only adds a partition to the disk's GPT. */
   readonly usesFreeSpace: boolean;

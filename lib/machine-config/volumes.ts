@@ -55,7 +55,7 @@ const identityOf = (key: unknown) =>
     Boolean(valueAt(key, "lockToState")),
   ]);
 
-export const kmsAddressOf = (key: unknown) => valueAt(key, "kms", "endpoint");
+const kmsAddressOf = (key: unknown) => valueAt(key, "kms", "endpoint");
 
 /** Lists the keys of STATE that both configs have, with the same KMS address if they have any. */
 export function commonStateKeys(before: string, after: string): unknown[] {
@@ -91,7 +91,8 @@ export function findInvalidEncryption(config: string, id: string) {
  */
 export const locksState = (config: string) => findInvalidEncryption(config, "STATE").length > 0;
 
-/** Whether nothing shows that a node could open STATE after it has gone back to a config. */
-export const mayLockState = (active: string, previous: string) =>
-  encryptionsIn(documentsIn(previous)).has("STATE") &&
-  (locksState(previous) || commonStateKeys(active, previous).length === 0);
+export const encryptsState = (config: string) => encryptionsIn(documentsIn(config)).has("STATE");
+
+/** Whether `other` may not open a volume STATE that `working` opens. */
+export const mayLockState = (working: string, other: string) =>
+  encryptsState(other) && (locksState(other) || commonStateKeys(working, other).length === 0);

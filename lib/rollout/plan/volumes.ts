@@ -3,7 +3,7 @@
 import { livePartOf } from "../../machine-config/impact.ts";
 import { editsVolumes, needsSystemDisk } from "../../machine-config/volume-layout.ts";
 import { type Placement, targetsOf } from "../../machine-config/volume-placement.ts";
-import { locksState } from "../../machine-config/volumes.ts";
+import { encryptsState, locksState, mayLockState } from "../../machine-config/volumes.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, warning } from "../model/finding.ts";
 import { type Format, reboots } from "../model/plan.ts";
@@ -88,8 +88,12 @@ export function checkReboots(
   const first = tasks.find(({ action }) => reboots(action));
   if (!first) return [];
   const before = tasks[tasks.indexOf(first) - 1]?.config ?? active;
+  // The reboot opens STATE with the config that is active right before it.
+  const locks =
+    encryptsState(active) &&
+    mayLockState(node.machineConfig, livePartOf(before, first.config, talosVersion));
   return [
-    ...(locksState(livePartOf(before, first.config, talosVersion)) ? [refuseLockingReboot()] : []),
+    ...(locks ? [refuseLockingReboot()] : []),
     ...refuseLostAtBoot(node, details?.volumes?.declared ?? []),
   ];
 }

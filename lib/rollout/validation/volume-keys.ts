@@ -42,12 +42,11 @@ export function checkEncryptionSettings(config: string, active?: string): Findin
     );
 }
 
-/** Refuses the reboot of a node whose active config `locksState`. */
+/** Refuses the reboot of a node whose active config may not open STATE. */
 export const refuseLockingReboot = () =>
   refusal(
     "volume-encryption",
-    "a reboot would lock it, because its config has a cipher or an option for STATE that Talos " +
-      "cannot use",
+    "a reboot would open STATE with its present cipher, options and KMS address, and so may lock it",
     edit(`Correct only that setting, and run ${commandLine("up")}, before any other change.`),
   );
 
@@ -63,7 +62,7 @@ export function findLostVolumeKeys(node: NodeSpec, { active, details }: Configur
       const advice = edit(`Add the new key in another slot first. See ${runbook.diskKeys}.`);
       return refusal("volume-keys", `the volume ${id} would lose every key that opens it`, advice);
     }
-    // The reboot of an edit tries any other volume's keys, but opens STATE with the previous ones.
+    // Any other volume's keys can be rolled back after a reboot. A locked STATE leaves no API.
     if (!kept || id !== "STATE") return [];
     const { status } = details?.volumes?.active.find(({ volume }) => volume.id === id) ?? {};
     const common = commonStateKeys(active, node.machineConfig);

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../../lib/rollout/format/plan.ts";
-import { kmsAddress } from "../model/luks.ts";
 import type { Patch } from "../model/machine-config.ts";
 import { Simulation } from "../simulation.ts";
 import {
@@ -71,6 +70,7 @@ describe("a new volume", () => {
   test.each<[string, Patch, string]>([
     ["a partition", partition, "u-data"],
     ["a whole disk", whole, "u-data"],
+    ["encrypted", { ...partition, ...encrypted([key.nodeId(0)]) }, "u-data"],
     ["a raw volume", rawVolume("osd", on(byName("sdc"))), "r-osd"],
     ["swap", swapVolume("one", on(byName("sdc"))), "s-one"],
     ["machine.disks", legacyDisk("sdc"), "/dev/sdc-1"],
@@ -361,11 +361,12 @@ describe("STATE", () => {
     expectBoots(sim);
   });
 
-  test("gets no new key in the run that takes an unknown option back", async () => {
-    const sim = await newCluster([state(nodeId)]);
-    editWithoutCheck(sim, state(nodeId, invalid));
-    declare(sim, state([...nodeId, key.tpm(1)]));
-    expectStopped(await sim.up(), { check: "volume-encryption", message: "would lock it" });
+  test("loses no key in the run that takes an unknown option back", async () => {
+    const keys = [...nodeId, key.tpm(1)];
+    const sim = await newCluster([state(keys)]);
+    editWithoutCheck(sim, state(keys, invalid));
+    declare(sim, state(nodeId));
+    expectStopped(await sim.up(), { check: "volume-encryption", message: "may lock it" });
   });
 
   test("is not rolled back to an unknown option", async () => {
@@ -376,15 +377,20 @@ describe("STATE", () => {
     expect(sim.machine("w1").active?.text).not.toContain("submit_from");
   });
 
-  test("keeps its old key until a boot has enrolled the new one", async () => {
+  test("gets another key in two runs", async () => {
     const sim = await newCluster([state(nodeId)]);
     declare(sim, state([...nodeId, key.tpm(1)]));
     await converge(sim);
     declare(sim, state([key.tpm(1)]));
-    expectStopped(await sim.up(), { check: "volume-keys", message: "not enrolled" });
-    expect((await sim.reboot("w1")).outcome).toBe("succeeded");
     await converge(sim);
     expectBoots(sim);
+  });
+
+  test("keeps its old key until a boot has enrolled the new one", async () => {
+    const sim = await newCluster([state(nodeId)]);
+    editWithoutCheck(sim, state([...nodeId, key.tpm(1)]));
+    declare(sim, state([key.tpm(1)]));
+    expectStopped(await sim.up(), { check: "volume-keys", message: "not enrolled" });
   });
 
   test("keeps the address of its only KMS", async () => {
@@ -393,21 +399,24 @@ describe("STATE", () => {
     expectRefused(await sim.up(), "kms-address", "check/kms-address/w1");
   });
 
-  test("takes another KMS address beside a second key", async () => {
-    const sim = await newCluster([state([key.kms(0), key.nodeId(1)])]);
-    declare(sim, state([key.kms(0, otherKms), key.nodeId(1)]));
-    await converge(sim);
+  test.each([
+    ["a second KMS", [key.kms(0)], [key.kms(0), key.kms(1, otherKms)]],
+    ["another address", [key.kms(0), key.nodeId(1)], [key.kms(0, otherKms), key.nodeId(1)]],
+  ])("is rolled back from %s that does not answer, and stays open", async (_, before, after) => {
+    const sim = await newCluster([state(before)]);
+    declare(sim, state(after));
+    expectFailed(await sim.up(), ["rolled-back", "encryption keys of STATE"]);
     expectBoots(sim);
   });
 
-  test("is rolled back from a second KMS that does not answer, and stays open", async () => {
+  test("gets no upgrade before the new address of its only KMS", async () => {
     const sim = await newCluster([state([key.kms(0)])]);
-    declare(sim, state([key.kms(0), key.kms(1, otherKms)]));
-    await converge(sim);
-    declare(sim, state([key.kms(1, otherKms)]));
-    expect((await sim.up()).outcome).toBe("failed");
-    expect(sim.machine("w1").active?.text).toContain(kmsAddress);
-    expectBoots(sim);
+    sim.moveKms(otherKms);
+    declare(sim, state([key.kms(0, otherKms)]));
+    sim.stack.node("w1").talosVersion = "v1.14.2";
+    expectStopped(await sim.up({ allow: ["check/kms-address/w1"] }), {
+      check: "volume-encryption",
+    });
   });
 
   test("follows a KMS that has moved already, with the override", async () => {
