@@ -92,7 +92,7 @@ export function findIneffectiveSettings(
  * @see internal/volumes in Talos's controllers/block
  */
 const lastingErrors = [
-  /type mismatch|filesystem not found|no encryption config provided/,
+  /type mismatch|appears to contain|filesystem not found|no encryption config provided/,
   /error evaluating|multiple disks matched|failed to create encryption handler/,
 ];
 /** The errors of a volume that finds no disk. They end if a disk appears. */

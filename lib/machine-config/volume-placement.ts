@@ -186,9 +186,12 @@ function findWholeDisk(search: Search): Outcome {
   if (inUse && inUse.device !== path && !returns)
     return { type: "conflict", in: "disk", is: inUse.device, wanted: path };
   const content = contents.find(({ device }) => device === path);
-  return content && (content.format || content === inUse)
-    ? judgeContent(search, content)
-    : { type: "new", targets: [asTarget(search, disk)] };
+  if (content && (content.format || content === inUse)) return judgeContent(search, content);
+  const target = asTarget(search, disk);
+  // Talos takes the disk for blank, but mkfs.xfs then refuses to overwrite its partition table.
+  return target.overwrites.length > 0
+    ? { type: "conflict", in: "filesystem", is: "an MBR", wanted: String(search.volume.filesystem) }
+    : { type: "new", targets: [target] };
 }
 
 /** Compares a volume with what is on its partition or disk. */

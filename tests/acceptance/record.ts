@@ -31,6 +31,7 @@ const selections: Record<string, () => Promise<unknown>[]> = {
   maintenance: () => [
     talos.maintenanceStage(address),
     talos.existingInstallation(address),
+    talos.diskContents(address, "maintenance"),
     inspectMachine(talos, address, "v1.13"),
   ],
   everything: () => [

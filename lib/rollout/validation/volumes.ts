@@ -55,14 +55,13 @@ export function checkPlacements(node: NodeSpec, placements: readonly Placement[]
   });
 }
 
-function refuseConflict({ volume: { id }, status }: Placement, problem: string): Finding {
+function refuseConflict({ volume: { id }, status, isInUse }: Placement, problem: string): Finding {
   if (isSystemVolume(id) && status)
     return refusal("volume-format", `${problem}. ${reinstallAdvice}`);
-  return refusal(
-    "volume-format",
-    problem,
-    edit(`Declare the volume as it is. To replace it with another, see ${runbook.newVolume}.`),
-  );
+  const advice = isInUse
+    ? `Declare the volume as it is. To replace it with another, see ${runbook.newVolume}.`
+    : `Declare the volume as it is on the disk, or select a blank disk. See ${runbook.disks}.`;
+  return refusal("volume-format", problem, edit(advice));
 }
 
 function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string | undefined {
@@ -71,7 +70,7 @@ function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string
   if (outcome.type === "conflict") {
     const { is, wanted } = outcome;
     return {
-      type: `${name} is a ${is}. If it became a ${wanted}, the next boot would not find its files`,
+      type: `${name} has the type ${is}. With the type ${wanted}, a boot would not find its files`,
       disk: `${name} is on ${is}, but its selector would find ${wanted} at the next boot`,
       filesystem: `${name} is declared with ${wanted}, but Talos would find ${is} in its place`,
       encryption: `${name} is ${is}, and Talos cannot make an existing volume ${wanted}`,

@@ -296,6 +296,11 @@ export class Volumes {
     if (filesystem && found !== filesystem) {
       if (found && found !== "swap")
         throw new VolumeError(`filesystem type mismatch: ${found} != ${filesystem}`);
+      // On real Talos 1.14.1, mkfs.xfs refused a whole disk with an MBR.
+      if (!place.partition && place.disk.table && filesystem === "xfs")
+        throw new VolumeError(
+          "error formatting XFS: it appears to contain a partition table (dos)",
+        );
       this.#overwrite(id, place);
       device.filesystem = this.#disks.newFilesystem(filesystem);
     }

@@ -110,7 +110,6 @@ describe("a new volume", () => {
 
   test.each<[string, Patch]>([
     ["a partition", partition],
-    ["a whole disk", whole],
     ["machine.disks", legacyDisk("sdc")],
     ["one of several disks", userVolume("data", on("!system_disk"))],
   ])("needs consent to overwrite a disk with an MBR, as %s", async (_, patch) => {
@@ -131,12 +130,13 @@ describe("a new volume", () => {
     expectStopped(await sim.up(), { check: "disk-data" });
   });
 
-  test.each<[string, Patch, string]>([
-    ["machine.disks", legacyDisk("sdc"), "would find ext4"],
-    ["a whole disk", whole, "would find gpt"],
-  ])("is refused on a used disk, as %s", async (_, patch, message) => {
+  test.each([
+    ["machine.disks", "gpt", legacyDisk("sdc"), "would find ext4"],
+    ["a whole disk", "gpt", whole, "would find gpt"],
+    ["a whole disk", "mbr", whole, "would find an MBR"],
+  ] as const)("is refused as %s on a used disk with %s", async (_, holds, patch, message) => {
     const sim = await newCluster();
-    sim.machine("w1").disks.add("sdc", { holds: "gpt" });
+    sim.machine("w1").disks.add("sdc", { holds });
     declare(sim, patch);
     expectStopped(await sim.up(), { check: "volume-format", message });
   });
@@ -285,6 +285,12 @@ describe("an existing volume", () => {
     rewriteTalos("blockDevices", (disks) => [...disks, attached]);
     declare(sim, userVolume("data", wholeDisk('disk.serial.startsWith("disk-")')));
     await converge(sim);
+  });
+
+  test("is not called removed if an existing volume takes over its mount point", async () => {
+    const { sim } = await withVolumes(legacyDisk("sdc"));
+    declare(sim, { apiVersion: "v1alpha1", kind: "ExistingVolumeConfig", name: "legacy" });
+    expect(await previewText(sim)).not.toContain("is removed");
   });
 
   test("gets another type if one run removes it, and the next declares it", async () => {

@@ -18,6 +18,15 @@ test("the servers from DHCP do not include Talos's defaults", async () => {
   ]);
 });
 
+test("a disk with an MBR looks blank, and only the kernel lists its partition", async () => {
+  serve(recordedCalls("1.14", "mbr"));
+  const contents = await talos.diskContents(c1, "maintenance");
+  expect(contents.filter(({ device }) => device.startsWith("/dev/vdb"))).toEqual([
+    expect.objectContaining({ device: "/dev/vdb", format: "" }),
+    { device: "/dev/vdb1", parent: "/dev/vdb" },
+  ]);
+});
+
 describe.each([
   ["1.13", "v1.13.9", "3.6.0"],
   ["1.14", "v1.14.1", "3.7.0"],

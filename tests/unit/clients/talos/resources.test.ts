@@ -30,10 +30,9 @@ const answersOf = (name: ResourceType) =>
 const names = Object.keys(resourceTypes) as ResourceType[];
 const unrecorded = names.filter((name) => answersOf(name).length === 0);
 
-// The recorded virtual machines have no PCI devices or processors, and were not asked for their
-// block devices.
+// The recorded virtual machines have no PCI devices or processors.
 test("only the types that the recordings lack are untested here", () => {
-  expect(unrecorded).toEqual(["blockdevices", "pcidevices", "processors"]);
+  expect(unrecorded).toEqual(["pcidevices", "processors"]);
 });
 
 test.each(names.filter((name) => !unrecorded.includes(name)))(
