@@ -1,10 +1,27 @@
 import { abbreviate } from "../util/strings.ts";
 import { type Copy, type DataSource, type KnownData, pathOf } from "./data.ts";
 import type { ListResources, StorageObject } from "./objects.ts";
-import type { Refusal, StorageBudget, StorageProblem, StorageSystem } from "./system.ts";
+import type {
+  DrainBlocker,
+  Refusal,
+  StorageBudget,
+  StorageProblem,
+  StorageSystem,
+} from "./system.ts";
 
 interface Volume extends StorageObject {
-  readonly spec?: { readonly numberOfReplicas?: number; readonly dataLocality?: string };
+  readonly spec?: {
+    readonly numberOfReplicas?: number;
+    readonly dataLocality?: string;
+    /** `enabled` and `disabled` override the setting `replica-soft-anti-affinity`. */
+    readonly replicaSoftAntiAffinity?: string;
+    /** A `sharded` volume is erasure-coded: it has shards instead of replicas. */
+    readonly dataLayout?: {
+      readonly type?: string;
+      readonly dataChunks?: number;
+      readonly parityChunks?: number;
+    };
+  };
   readonly status?: {
     readonly robustness?: string;
     /** The node that it is attached to, if any. */
@@ -21,6 +38,19 @@ interface Engine {
     /** "WO" is a replica that is being rebuilt. */
     readonly replicaModeMap?: Record<string, string>;
     readonly rebuildStatus?: Record<string, { isRebuilding?: boolean; progress?: number }>;
+    /** The running replicas. One that has no mode yet is waiting for its rebuild. */
+    readonly currentReplicaAddressMap?: Record<string, string>;
+    readonly purgeStatus?: Record<string, { isPurging?: boolean; progress?: number }>;
+  };
+}
+
+interface Shard {
+  /** A shard group has the name of its volume. */
+  readonly spec: { readonly shardGroupName: string; readonly nodeID?: string };
+  readonly status?: {
+    /** "replacing" is a shard that is being rebuilt, or is waiting for its turn. */
+    readonly state?: string;
+    readonly rebuildProgress?: number;
   };
 }
 
@@ -40,11 +70,17 @@ interface Replica {
 }
 
 interface LonghornNode {
-  readonly spec?: { readonly disks?: Record<string, { readonly path: string }> };
+  readonly spec?: {
+    readonly allowScheduling?: boolean;
+    readonly disks?: Record<string, { readonly path: string; readonly allowScheduling?: boolean }>;
+  };
   readonly status?: {
     readonly diskStatus?: Record<
       string,
-      { readonly diskUUID?: string; readonly conditions?: { type: string; status: string }[] }
+      {
+        readonly diskUUID?: string;
+        readonly conditions?: { type: string; status: string }[] | null;
+      }
     >;
   };
 }
@@ -82,15 +118,22 @@ export const longhorn: StorageSystem = {
 
   async readHealth(list) {
     const volumes = await list<Volume>("volumes");
-    const degraded = volumes.filter(({ status }) => status?.robustness === "degraded");
+    const shards = await listShards(list, volumes);
+    // Longhorn calls a volume healthy while its new shard is waiting for a rebuild.
+    const isHealthy = (volume: Volume) =>
+      volume.status?.robustness === "healthy" && !shardsOf(volume, shards).some(isReplacing);
+    const degraded = volumes.filter(
+      (volume) =>
+        /^(degraded|healthy)$/.test(volume.status?.robustness ?? "") && !isHealthy(volume),
+    );
     const faulted = volumes.filter(({ status }) => status?.robustness === "faulted");
 
     const problems =
       degraded.length > 0
         ? describeDegraded(
             degraded,
-            await list<Engine>("engines"),
-            await readReplenishmentWait(list),
+            { engines: await list<Engine>("engines"), shards },
+            (await readSettings(list)).replenishmentWaitSeconds,
           )
         : [];
     if (faulted.length > 0)
@@ -98,13 +141,13 @@ export const longhorn: StorageSystem = {
         type: "VolumesAvailable",
         reason: "Faulted",
         count: faulted.length,
-        message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
+        message: `no healthy replica of ${namesOf(faulted)}`,
         waitPolicy: "no-wait",
       });
     // `unknown` lists the volumes that may have a problem without being named in `problems`. A
     // detached volume reports no health, and rebuilding or faulted volumes have no entry of their
     // own.
-    const unknown = volumes.filter(({ status }) => status?.robustness !== "healthy");
+    const unknown = volumes.filter((volume) => !isHealthy(volume));
     return { problems, unknown: unknown.map(volumeName) };
   },
 
@@ -122,54 +165,139 @@ export const longhorn: StorageSystem = {
   },
 
   async findDrainBlockers(list, nodeName, { hasRoom }) {
-    if (!hasRoom) return [];
-    const policy = await readDrainPolicy(list);
-    if (policy === "always-allow") return [];
-
-    const last = (await findVolumesOnlyOn(list, nodeName)).filter(
-      (volume) => volume.status?.robustness !== "faulted" && !mayGainReplica(volume),
-    );
-    // The policies that evict replicas move the data first, but wait forever for a strict-local
-    // volume: https://github.com/longhorn/longhorn/issues/8753
-    const local = last.filter(({ spec }) => spec?.dataLocality === "strict-local");
-    const volumes = evictsReplicas(policy) ? [] : last.filter((volume) => !local.includes(volume));
-    // The drain does not stop a replica that a pod on another node uses.
-    const inUse = volumes.filter(
-      ({ status }) => status?.currentNodeID && status.currentNodeID !== nodeName,
-    );
-    const allowStopped = "set Longhorn's node-drain-policy to allow-if-replica-is-stopped";
-    const allowsStopped = policy === "allow-if-replica-is-stopped";
-    const others = allowsStopped ? [] : volumes.filter((volume) => !inUse.includes(volume));
-    const describe = (some: readonly Volume[], remedy: string) =>
-      some.length > 0
-        ? [
-            {
-              fact: `it holds the last replica of ${abbreviate(some.map(volumeName))}`,
-              remedy,
-            },
-          ]
-        : [];
-    return [
-      ...describe(
-        allowsStopped ? [] : local,
-        `A strict-local replica cannot move, so ${allowStopped}.`,
-      ),
-      ...describe(others, `Add a replica, or ${allowStopped}.`),
-      ...describe(
-        inUse,
-        `Add a replica, or stop the pod that uses it${allowsStopped ? "" : ` and ${allowStopped}`}.`,
-      ),
-    ];
+    return hasRoom ? findBlockingVolumes(list, nodeName) : [];
   },
 };
 
+/** The drain policy under which a node may go down with a last replica that nothing uses. */
+const allowIfStopped = "allow-if-replica-is-stopped";
+const setPolicy = (policy: string) => `set Longhorn's node-drain-policy to ${policy}`;
 const evictsReplicas = (policy: string) => policy.startsWith("block-for-eviction");
 
-async function readDrainPolicy(list: ListResources): Promise<string> {
+/** @see https://longhorn.io/docs/latest/references/settings/ */
+async function readSettings(list: ListResources) {
   const settings = await list<{ value: string }>("settings");
-  const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
-  return setting?.value ?? "block-if-contains-last-replica";
+  const read = (name: string) => settings.find(({ metadata }) => metadata.name === name)?.value;
+  const seconds = Number(read("replica-replenishment-wait-interval"));
+  return {
+    drainPolicy: read("node-drain-policy") ?? "block-if-contains-last-replica",
+    /** How long Longhorn waits for a failed replica to return, before it builds a new one. */
+    replenishmentWaitSeconds: Number.isNaN(seconds) ? 600 : seconds,
+    /** Whether a node may have several replicas of one volume. */
+    allowsSameNode: read("replica-soft-anti-affinity") === "true",
+  };
 }
+
+/** Lists the volumes for whose sake Longhorn would never release a node, grouped by their remedy. */
+async function findBlockingVolumes(list: ListResources, nodeName: string): Promise<DrainBlocker[]> {
+  const { drainPolicy: policy, allowsSameNode } = await readSettings(list);
+  if (policy === "always-allow") return [];
+  const [volumes, replicas, nodes] = await Promise.all([
+    list<Volume>("volumes"),
+    list<Replica>("replicas"),
+    evictsReplicas(policy) ? list<LonghornNode>("nodes") : [],
+  ]);
+  const allowStopped = setPolicy(allowIfStopped);
+
+  const remedyFor = (volume: Volume): string | undefined => {
+    if (policy === allowIfStopped) return adviseForAttached(policy);
+    if (volume.status?.robustness === "faulted")
+      return `A faulted volume cannot move, so salvage or delete it, or ${allowStopped}.`;
+    // Even the policies that evict replicas wait forever for a strict-local volume:
+    // https://github.com/longhorn/longhorn/issues/8753
+    if (volume.spec?.dataLocality === "strict-local")
+      return `A strict-local replica cannot move, so ${allowStopped}.`;
+    if (!evictsReplicas(policy))
+      return volume.status?.currentNodeID ? adviseForAttached(policy) : adviceForDetached;
+    return canEvict(volume, nodeName, { replicas, nodes, allowsSameNode })
+      ? undefined
+      : adviseWithoutSpareNode(isOnlyOn(volume, replicas, nodeName));
+  };
+
+  // The drain stops a replica that only this node's pods use. Whether Longhorn releases the node
+  // before such a pod starts elsewhere is a race, which `explainBudget` explains if it is lost.
+  const mayStop = ({ status }: Volume) =>
+    policy === allowIfStopped && status?.currentNodeID === nodeName;
+  const held = volumes
+    .filter((volume) => keepsBudget(policy, volume, replicas, nodeName))
+    .filter((volume) => !mayGainReplica(volume) && !mayStop(volume));
+  return [...Map.groupBy(held, remedyFor)].flatMap(([remedy, some]) => {
+    const isLast = some.every((volume) => isOnlyOn(volume, replicas, nodeName));
+    const fact = `it holds ${isLast ? "the last" : "a"} replica of ${namesOf(some)}`;
+    return remedy ? { fact, remedy } : [];
+  });
+}
+
+/**
+ * The advice for the last replica of an attached volume. The policy alone does not help, because an
+ * evicted pod starts on another node, and so starts that replica again.
+ */
+const adviseForAttached = (policy: string) =>
+  "Add a replica, or stop the pod that uses it" +
+  `${policy === allowIfStopped ? "" : ` and ${setPolicy(allowIfStopped)}`}.`;
+
+/** Longhorn builds a replica only while its volume is attached. */
+const adviceForDetached = `Attach the volume and add a replica, or ${setPolicy(allowIfStopped)}.`;
+
+function adviseWithoutSpareNode(isLastReplica: boolean): string {
+  const otherwise = isLastReplica
+    ? `stop any pod that uses the volume and ${setPolicy(allowIfStopped)}`
+    : setPolicy("block-for-eviction-if-contains-last-replica");
+  return `No other node can take that replica. Give Longhorn another node, or ${otherwise}.`;
+}
+
+/**
+ * Whether Longhorn keeps a cordoned node's budget for a volume's replica there. See
+ * `canDeleteInstanceManagerPDB` in longhorn-manager's controller/instance_manager_controller.go.
+ */
+function keepsBudget(policy: string, volume: Volume, all: readonly Replica[], nodeName: string) {
+  if (policy === "always-allow") return false;
+  if (policy === "block-for-eviction")
+    return replicasOf(volume, all).some(({ spec }) => spec.nodeID === nodeName);
+  if (policy === allowIfStopped && !volume.status?.currentNodeID) return false;
+  return isOnlyOn(volume, all, nodeName);
+}
+
+/**
+ * Whether a volume has a used replica on this node, and no healthy replica elsewhere. A failed
+ * replica counts as used, because Longhorn can salvage it.
+ */
+function isOnlyOn(volume: Volume, all: readonly Replica[], nodeName: string): boolean {
+  const replicas = replicasOf(volume, all);
+  return (
+    replicas.some(({ spec }) => spec.nodeID === nodeName && (spec.healthyAt || spec.failedAt)) &&
+    !replicas.some(({ spec }) => spec.nodeID !== nodeName && spec.healthyAt && !spec.failedAt)
+  );
+}
+
+/**
+ * Whether Longhorn may be able to evict a volume's replica from a node: the volume has enough other
+ * replicas, or another node may take a new one. Free space, tags and zones are not considered.
+ */
+function canEvict(
+  volume: Volume,
+  nodeName: string,
+  cluster: {
+    readonly replicas: readonly Replica[];
+    readonly nodes: readonly (LonghornNode & StorageObject)[];
+    readonly allowsSameNode: boolean;
+  },
+): boolean {
+  const { numberOfReplicas = 1, replicaSoftAntiAffinity: ofVolume } = volume.spec ?? {};
+  const holders = replicasOf(volume, cluster.replicas).flatMap(({ spec }) =>
+    spec.nodeID && spec.nodeID !== nodeName && !spec.failedAt ? spec.nodeID : [],
+  );
+  const mayShare = ofVolume === "enabled" || (ofVolume !== "disabled" && cluster.allowsSameNode);
+  const mayTakeIt = ({ metadata: { name }, spec }: LonghornNode & StorageObject) =>
+    name !== nodeName &&
+    (mayShare || !holders.includes(name)) &&
+    spec?.allowScheduling &&
+    Object.values(spec.disks ?? {}).some((disk) => disk.allowScheduling);
+  return holders.length >= numberOfReplicas || cluster.nodes.some(mayTakeIt);
+}
+
+const replicasOf = ({ metadata }: Volume, replicas: readonly Replica[]) =>
+  replicas.filter(({ spec }) => spec.volumeName === metadata.name);
 
 /**
  * Explains the budget of a node's instance manager. Longhorn deletes that budget once no volume is
@@ -181,58 +309,51 @@ async function explainBudget(
   { metadata: { namespace } }: StorageBudget,
   nodeName: string,
 ): Promise<Refusal> {
-  const [policy, volumes, replicas, last] = await Promise.all([
-    readDrainPolicy(list),
+  const [settings, volumes, replicas] = await Promise.all([
+    readSettings(list),
     list<Volume>("volumes"),
     list<Replica>("replicas"),
-    findVolumesOnlyOn(list, nodeName),
   ]);
-  const hasReplica = ({ metadata }: Volume) =>
-    replicas.some(({ spec }) => spec.volumeName === metadata.name && spec.nodeID === nodeName);
+  const policy = settings.drainPolicy;
   const attached = volumes.filter(({ status }) => status?.currentNodeID === nodeName);
   const movesAll = policy === "block-for-eviction";
-  const held = movesAll ? volumes.filter(hasReplica) : last;
-  const namesOf = (some: readonly Volume[]) => abbreviate(some.map(volumeName));
+  const held = volumes.filter((volume) => keepsBudget(policy, volume, replicas, nodeName));
   const reasons = [
     held.length > 0 && `holds ${movesAll ? "a" : "the last"} replica of ${namesOf(held)}`,
     attached.length > 0 && `has ${namesOf(attached)} attached`,
   ].filter(Boolean);
   const isMoving = evictsReplicas(policy) && held.length > 0;
+  const advice =
+    policy === allowIfStopped && held.length > 0
+      ? adviseForAttached(policy)
+      : "Detach the node's volumes, and make room for its replicas on another node.";
   return {
     fact: `${nodeName} still ${reasons.join(" and ") || "has a protected instance manager"}`,
     remedy:
-      "Detach the node's volumes, and make room for its replicas on another node. To see what " +
-      `Longhorn waits for, run kubectl -n ${namespace} logs -l app=longhorn-manager --tail=-1 | grep PDB.`,
+      `${advice} To see what Longhorn waits for, ` +
+      `run kubectl -n ${namespace} logs -l app=longhorn-manager --tail=-1 | grep PDB.`,
     delaySeconds: isMoving ? Infinity : 0,
   };
 }
 
-/**
- * How many seconds Longhorn waits for a failed replica to return, before it builds a new one.
- *
- * @see https://longhorn.io/docs/latest/references/settings/#replica-replenishment-wait-interval
- */
-async function readReplenishmentWait(list: ListResources): Promise<number> {
-  const settings = await list<{ value: string }>("settings");
-  const setting = settings.find(
-    ({ metadata }) => metadata.name === "replica-replenishment-wait-interval",
-  );
-  const seconds = Number(setting?.value);
-  return Number.isNaN(seconds) ? 600 : seconds;
+/** What the degraded volumes are made of. */
+interface Parts {
+  readonly engines: readonly Engine[];
+  readonly shards: readonly Shard[];
 }
 
 function describeDegraded(
   degraded: readonly Volume[],
-  engines: readonly Engine[],
+  parts: Parts,
   replenishmentWaitSeconds: number,
 ): StorageProblem[] {
-  const rebuilding = engines.filter(({ status }) =>
-    Object.values(status?.replicaModeMap ?? {}).includes("WO"),
-  );
-  // Longhorn rebuilds a few volumes at a time, and the others wait their turn.
+  // Longhorn rebuilds a few volumes at a time, and the others wait their turn. A failed shard's wait
+  // counts as its rebuild, because no budget would protect the volume's other shards.
+  const isAnyRebuilding = degraded.some((volume) => rebuildOf(volume, parts));
   const healing = degraded.filter(
     (volume) =>
-      engineOf(volume, rebuilding) || (rebuilding.length > 0 && !schedulingFailureOf(volume)),
+      rebuildOf(volume, parts) ||
+      ((isAnyRebuilding || isErasureCoded(volume)) && !schedulingFailureOf(volume)),
   );
   const stuck = degraded
     .filter((volume) => !healing.includes(volume))
@@ -240,7 +361,7 @@ function describeDegraded(
       (volume): StorageProblem => ({
         type: "VolumeReplicated",
         part: volumeName(volume),
-        count: missingReplicas(volume, engines),
+        count: missingCopies(volume, parts),
         reason: schedulingFailureOf(volume) ? "Unschedulable" : "NotRebuilding",
         message: [
           `${volumeName(volume)} is degraded and not rebuilding`,
@@ -254,15 +375,19 @@ function describeDegraded(
     );
   if (healing.length === 0) return stuck;
 
-  const bytes = healing.reduce((sum, volume) => sum + bytesLeft(volume, rebuilding), 0);
+  const bytesLeft = (stage: keyof Rebuild) =>
+    healing.reduce((sum, volume) => {
+      const size = Math.max(1, Number(volume.status?.actualSize ?? 0));
+      return sum + (size * (100 - (rebuildOf(volume, parts)?.[stage] ?? 0))) / 100;
+    }, 0);
   const count = healing.length === 1 ? "1 volume is" : `${healing.length} volumes are`;
   return [
     {
       type: "RebuildsFinished",
       reason: "Rebuilding",
       count: healing.length,
-      message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
-      remaining: bytes,
+      message: `${count} rebuilding, ${Math.ceil(bytesLeft("copied") / 2 ** 30)} GiB left`,
+      remaining: bytesLeft("purged") + bytesLeft("copied"),
       waitPolicy: "until-stalled",
       // Allow this long without progress: Longhorn reports whole percents, and one percent of a
       // large volume takes a while.
@@ -286,42 +411,55 @@ const mayGainReplica = (volume: Volume) =>
 const engineOf = ({ metadata }: Volume, engines: readonly Engine[]) =>
   engines.find(({ spec }) => spec.volumeName === metadata.name);
 
-/** Counts the replicas that a degraded volume lacks, which is at least one. */
-function missingReplicas(volume: Volume, engines: readonly Engine[]): number {
+const isErasureCoded = ({ spec }: Volume) => spec?.dataLayout?.type === "sharded";
+
+/** Lists all shards. It asks only if a volume has any, because an older Longhorn has no such CRD. */
+const listShards = async (list: ListResources, volumes: readonly Volume[]) =>
+  volumes.some(isErasureCoded) ? list<Shard>("shards") : [];
+
+const shardsOf = ({ metadata }: Volume, shards: readonly Shard[]) =>
+  shards.filter(({ spec }) => spec.shardGroupName === metadata.name);
+
+const isReplacing = ({ status }: Shard) => status?.state === "replacing";
+
+/** Counts the replicas or shards that a degraded volume lacks, which is at least one. */
+function missingCopies(volume: Volume, { engines, shards }: Parts): number {
+  const { numberOfReplicas = 0, dataLayout } = volume.spec ?? {};
+  if (isErasureCoded(volume)) {
+    const working = shardsOf(volume, shards).filter(({ status }) => status?.state === "normal");
+    const wanted = (dataLayout?.dataChunks ?? 0) + (dataLayout?.parityChunks ?? 0);
+    return Math.max(1, wanted - working.length);
+  }
   const modes = Object.values(engineOf(volume, engines)?.status?.replicaModeMap ?? {});
-  const working = modes.filter((mode) => mode === "RW").length;
-  return Math.max(1, (volume.spec?.numberOfReplicas ?? 0) - working);
+  return Math.max(1, numberOfReplicas - modes.filter((mode) => mode === "RW").length);
 }
 
-function bytesLeft(volume: Volume, engines: readonly Engine[]): number {
-  const engine = engineOf(volume, engines);
-  const rebuild = Object.values(engine?.status?.rebuildStatus ?? {}).find(
-    ({ isRebuilding }) => isRebuilding,
-  );
-  return (
-    (Math.max(1, Number(volume.status?.actualSize ?? 0)) * (100 - (rebuild?.progress ?? 0))) / 100
-  );
+/** The two stages of a rebuild, in percent. Longhorn first purges the volume's snapshots. */
+interface Rebuild {
+  readonly purged: number;
+  readonly copied: number;
 }
 
-/**
- * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
- * as data: Longhorn marks the replicas on a NotReady node as failed, and can salvage them.
- */
-async function findVolumesOnlyOn(list: ListResources, nodeName: string): Promise<Volume[]> {
-  const [volumes, replicas] = await Promise.all([
-    list<Volume>("volumes"),
-    list<Replica>("replicas"),
-  ]);
-  const isLocal = ({ spec }: Replica) => spec.nodeID === nodeName;
-  return volumes.filter(({ metadata }) => {
-    const withData = replicas.filter(
-      ({ spec }) => spec.volumeName === metadata.name && spec.healthyAt,
-    );
-    return (
-      withData.some(isLocal) &&
-      withData.every((replica) => isLocal(replica) || replica.spec.failedAt)
-    );
-  });
+/** Returns the progress of a volume's rebuild. Undefined if none has begun. */
+function rebuildOf(volume: Volume, { engines, shards }: Parts): Rebuild | undefined {
+  const replacing = shardsOf(volume, shards).filter(isReplacing);
+  if (replacing.length > 0) {
+    const sum = replacing.reduce((all, { status }) => all + (status?.rebuildProgress ?? 0), 0);
+    return { purged: 100, copied: sum / replacing.length };
+  }
+  const status = engineOf(volume, engines)?.status;
+  const modes = status?.replicaModeMap ?? {};
+  if (Object.values(modes).includes("WO")) {
+    const copy = Object.values(status?.rebuildStatus ?? {}).find((each) => each.isRebuilding);
+    return { purged: 100, copied: copy?.progress ?? 0 };
+  }
+  // A recurring job also purges snapshots, so a purge counts only while a replica waits for it.
+  const isAwaited = Object.keys(status?.currentReplicaAddressMap ?? {}).some(
+    (name) => !modes[name],
+  );
+  const purges = Object.values(status?.purgeStatus ?? {}).filter(({ isPurging }) => isPurging);
+  if (!isAwaited || purges.length === 0) return undefined;
+  return { purged: Math.min(...purges.map(({ progress = 0 }) => progress)), copied: 0 };
 }
 
 /** Names a volume by its PersistentVolumeClaim, if it has one. */
@@ -329,6 +467,8 @@ function volumeName({ metadata, status }: Volume): string {
   const { namespace, pvcName } = status?.kubernetesStatus ?? {};
   return pvcName ? `${namespace}/${pvcName}` : metadata.name;
 }
+
+const namesOf = (volumes: readonly Volume[]) => abbreviate(volumes.map(volumeName));
 
 /** Implements `StorageSystem.readData`. */
 async function readData({ list, hostnameOf }: DataSource): Promise<KnownData> {
@@ -339,8 +479,8 @@ async function readData({ list, hostnameOf }: DataSource): Promise<KnownData> {
   ]);
   const readyDisks = nodes
     .flatMap(({ status }) => Object.values(status?.diskStatus ?? {}))
-    .filter(({ conditions = [] }) =>
-      conditions.some(({ type, status }) => type === "Ready" && status === "True"),
+    .filter(({ conditions }) =>
+      conditions?.some(({ type, status }) => type === "Ready" && status === "True"),
     )
     .flatMap(({ diskUUID }) => diskUUID ?? []);
   // Check the replica's disk too. Longhorn sets `failedAt` only while a volume is attached, so a
@@ -360,10 +500,25 @@ async function readData({ list, hostnameOf }: DataSource): Promise<KnownData> {
   });
 
   const byVolume = Map.groupBy(replicas, ({ spec }) => spec.volumeName);
+  const shards = await listShards(list, volumes);
   return {
-    volumes: volumes.flatMap((volume) => {
+    volumes: volumes.flatMap((volume): KnownData["volumes"] => {
       const { name } = volume.metadata;
       const description = `the Longhorn volume ${volumeName(volume)}`;
+      // No shard is a copy of another, and phoebe does not judge whether the others would suffice.
+      if (isErasureCoded(volume)) {
+        const nodeNames = new Set(shardsOf(volume, shards).map(({ spec }) => spec.nodeID));
+        return [...nodeNames].flatMap((nodeName) =>
+          nodeName
+            ? {
+                hostname: hostnameOf(nodeName),
+                name,
+                description: `a shard of ${description}`,
+                replication: { copies: [], needed: 1 },
+              }
+            : [],
+        );
+      }
       const all = byVolume.get(name) ?? [];
       const replication = { copies: all.filter(isHealthy).map(placeOf), needed: 1 };
       // A failed replica is still data, which Longhorn can salvage.

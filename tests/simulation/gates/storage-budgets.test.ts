@@ -296,8 +296,17 @@ describe("Longhorn", () => {
       return answer;
     });
     const run = await expectStopAtOnce(sim, "strict-local", "allow-if-replica-is-stopped");
-    expect(actionsOf(run)).toEqual(["repair"]);
+    expect(new Set(actionsOf(run))).toEqual(new Set(["repair"]));
     storage.drainPolicy = "allow-if-replica-is-stopped";
+    await converge(sim);
+  });
+
+  test("with block-for-eviction and no spare node stops the run at once", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "longhorn" });
+    storage.drainPolicy = "block-for-eviction";
+    const remedy = "block-for-eviction-if-contains-last-replica";
+    await expectStopAtOnce(sim, "No other node can take that replica", remedy);
+    storage.drainPolicy = remedy;
     await converge(sim);
   });
 

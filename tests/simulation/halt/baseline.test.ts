@@ -214,7 +214,11 @@ describe("an edit without a reboot", () => {
     const sim = await Simulation.running({ workers: 1, storage: "longhorn" });
     const other = { metadata: { name: "other" }, spec: {}, status: { robustness: "degraded" } };
     rewriteApi(/longhorn.*\/volumes/, ({ items }) => ({ items: [...items, other] }));
-    const engine = { spec: { volumeName: "other" }, status: { replicaModeMap: { a: "WO" } } };
+    const engine = {
+      metadata: { name: "other-e" },
+      spec: { volumeName: "other" },
+      status: { replicaModeMap: { a: "WO" } },
+    };
     rewriteApi(/longhorn.*\/engines/, () => ({ items: [engine] }));
     sim.stack.patch("breakReplication");
     expectFailed(await sim.up(), ["halted", "2 volumes are rebuilding"]);

@@ -422,7 +422,12 @@ function longhornNode(machine: Machine): Json {
     system: { diskUUID: systemDiskOf(machine), conditions },
     media: { diskUUID: machine.hostname, conditions },
   };
-  return resource(machine.hostname, { spec: {}, status: { diskStatus } });
+  const disks = {
+    system: { path: "/var/lib/longhorn", allowScheduling: true },
+    media: { path: "/var/mnt/media", allowScheduling: true },
+  };
+  const spec = { allowScheduling: true, disks };
+  return resource(machine.hostname, { spec, status: { diskStatus } });
 }
 
 function replica(

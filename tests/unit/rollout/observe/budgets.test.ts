@@ -17,9 +17,11 @@ test.each([
     metadata: { namespace, name: "budget" },
     spec: { selector },
   });
+  // Longhorn's CRD requires a setting's value.
+  const object = { metadata: { name: "a", namespace: "storage" }, value: "" };
   const answers: Record<string, object> = {
     "/apis": { groups: [{ name: group }] },
-    [`/apis/${group}/${resource}`]: { items: [{ metadata: { namespace: "storage" } }] },
+    [`/apis/${group}/${resource}`]: { items: [object] },
     "/apis/policy/v1/poddisruptionbudgets": {
       items: [budgetIn("storage"), budgetIn("tenant"), budgetIn("storage", {})],
     },

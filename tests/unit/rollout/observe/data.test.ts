@@ -259,6 +259,21 @@ describe("files", () => {
   });
 });
 
+test.each([
+  [["w1", "w2", "w3"], ["a"]],
+  [["w2", "w3"], []],
+])("an erasure-coded Longhorn volume with shards on %j loses %j", async (nodeNames, losses) => {
+  const objects = {
+    replicas: [],
+    volumes: [named("a", { spec: { dataLayout: { type: "sharded" } } })],
+    shards: nodeNames.map((nodeID) => ({
+      spec: { shardGroupName: "a", nodeID },
+      status: { state: "normal" },
+    })),
+  };
+  expect(await lossesOf({ objects })).toEqual(losses);
+});
+
 describe("a Longhorn replica", () => {
   const replica = (nodeID: string, spec = {}) => ({
     metadata: {},

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { nameOfFault } from "../../../../lib/rollout/health/faults.ts";
+import { nameOfFault, withoutAllowed } from "../../../../lib/rollout/health/faults.ts";
 import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
 import {
   awaitedIn,
@@ -174,8 +174,12 @@ describe("the node with a Longhorn volume's last replica", () => {
   const unschedulable = { conditions: [{ type: "Scheduled", status: "False" }] };
 
   test.each([
-    [block, "unknown", {}, "or set Longhorn's"],
-    [block, "degraded", unschedulable, "or set Longhorn's"],
+    [block, "unknown", {}, "Attach the volume and add a replica, or set Longhorn's"],
+    [block, "degraded", { ...unschedulable, currentNodeID: "w2" }, "Add a replica"],
+    [block, "healthy", { currentNodeID: "w1" }, "or stop the pod that uses it and set Longhorn's"],
+    [block, "faulted", {}, "salvage or delete it"],
+    ["block-for-eviction", "faulted", {}, "salvage or delete it"],
+    ["block-for-eviction-if-contains-last-replica", "faulted", {}, "salvage or delete it"],
     [block, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it and set Longhorn's"],
     [allowStopped, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it"],
   ])("cannot be drained under %s if it is %s with %j", async (policy, health, status, advice) => {
@@ -187,10 +191,142 @@ describe("the node with a Longhorn volume's last replica", () => {
   test.each([
     [block, "degraded", { currentNodeID: "w2" }],
     [allowStopped, "unknown", { currentNodeID: "" }],
+    [allowStopped, "faulted", { currentNodeID: "" }],
     [allowStopped, "healthy", { currentNodeID: "w1" }],
     ["always-allow", "healthy", { currentNodeID: "w2" }],
   ])("is not blocked permanently under %s if it is %s with %j", async (policy, health, status) => {
     expect(await blockers(policy, health, status)).toEqual([]);
+  });
+});
+
+describe("a Longhorn replica that the drain policy evicts", () => {
+  const [all, last] = ["block-for-eviction", "block-for-eviction-if-contains-last-replica"];
+  const disks = { a: { path: "/var/mnt/a", allowScheduling: true } };
+  const node = (name: string, spec = {}) =>
+    named(name, { spec: { allowScheduling: true, disks, ...spec } });
+  const sharing = named("replica-soft-anti-affinity", { value: "true" });
+
+  /** The remedies for the drain of w1, in a cluster of w1, w2 and any further nodes. */
+  async function remedies(policy: string, holders: string[], more: Objects = {}, spec = {}) {
+    const objects = {
+      settings: [named("node-drain-policy", { value: policy }), ...(more.settings ?? [])],
+      volumes: [{ ...volume("a", "healthy"), spec: { numberOfReplicas: holders.length, ...spec } }],
+      replicas: holders.map((nodeID) => ({ spec: { volumeName: "a", nodeID, healthyAt: now } })),
+      nodes: [...holders.map((name) => node(name)), ...(more.nodes ?? [])],
+    };
+    const pods = { hasRoom: true, evicted: [], staying: [], listPinned };
+    return (await findDrainBlockers(apiWith(objects), "w1", pods)).map(({ remedy }) => remedy);
+  }
+
+  test.each<[string, Objects, object?]>([
+    ["every node has a replica", {}],
+    ["the spare node is disabled", { nodes: [node("w3", { allowScheduling: false })] }],
+    ["the spare node has no disk", { nodes: [node("w3", { disks: {} })] }],
+    [
+      "the spare node's disk is disabled",
+      { nodes: [node("w3", { disks: { a: { ...disks.a, allowScheduling: false } } })] },
+    ],
+    [
+      "the volume forbids sharing a node",
+      { settings: [sharing] },
+      { replicaSoftAntiAffinity: "disabled" },
+    ],
+  ])("blocks the drain if %s", async (_, more, spec) => {
+    expect(await remedies(all, ["w1", "w2"], more, spec)).toEqual([expect.stringContaining(last)]);
+  });
+
+  test("blocks the drain if it is the last one, on the only node with a disk", async () => {
+    expect(await remedies(last, ["w1"])).toEqual([expect.stringContaining("replica-is-stopped")]);
+  });
+
+  test.each<[string, string, Objects, object?]>([
+    ["there is a spare node", all, { nodes: [node("w3")] }],
+    ["replicas may share a node", all, { settings: [sharing] }],
+    ["this volume's replicas may share a node", all, {}, { replicaSoftAntiAffinity: "enabled" }],
+    ["the volume has a replica too many", all, {}, { numberOfReplicas: 1 }],
+    ["only a last replica has to move", last, {}],
+  ])("does not block the drain if %s", async (_, policy, more, spec) => {
+    expect(await remedies(policy, ["w1", "w2"], more, spec)).toEqual([]);
+  });
+});
+
+describe("Longhorn's purge of snapshots", () => {
+  const problemWith = async (status: object) => {
+    const volumes = [volume("a", "degraded", { actualSize: 2 ** 30 })];
+    const engine = {
+      spec: { volumeName: "a" },
+      status: { replicaModeMap: { x: "RW" }, ...status },
+    };
+    return (await awaited(apiWith({ volumes, engines: [engine] })))[0];
+  };
+  const purging = (progress: number) => ({
+    currentReplicaAddressMap: { x: "192.0.2.1:10000", y: "192.0.2.2:10000" },
+    purgeStatus: { "tcp://192.0.2.1:10000": { isPurging: true, progress } },
+  });
+
+  test("is a part of the rebuild, whose remaining work falls in both stages", async () => {
+    const stages = [purging(10), purging(90), { replicaModeMap: { x: "RW", y: "WO" } }];
+    const problems = await Promise.all(stages.map(problemWith));
+    expect(problems.map((each) => each?.type)).toEqual(Array(3).fill("RebuildsFinished"));
+    const remaining = problems.map((each) => Math.round((10 * (each?.remaining ?? 0)) / 2 ** 30));
+    expect(remaining).toEqual([19, 11, 10]);
+  });
+
+  test.each([
+    ["no replica waits for it", { currentReplicaAddressMap: { x: "192.0.2.1:10000" } }],
+    ["it has ended", { purgeStatus: { "tcp://192.0.2.1:10000": { isPurging: false } } }],
+  ])("is no rebuild if %s", async (_, status) => {
+    expect(await problemWith({ ...purging(10), ...status })).toMatchObject({
+      reason: "NotRebuilding",
+    });
+  });
+});
+
+describe("an erasure-coded Longhorn volume", () => {
+  const dataLayout = { type: "sharded", mode: "erasureCoding", dataChunks: 2, parityChunks: 2 };
+  const problemsWith = (robustness: string, statuses: object[], status = {}) => {
+    const volumes = [
+      { ...volume("a", robustness, status), spec: { numberOfReplicas: 1, dataLayout } },
+    ];
+    const shards = statuses.map((status) => ({ spec: { shardGroupName: "a" }, status }));
+    return awaited(apiWith({ volumes, shards }));
+  };
+  const normal = { state: "normal" };
+
+  test.each([
+    ["degraded", { state: "replacing", rebuildProgress: 50 }],
+    ["degraded", { state: "failed" }],
+    ["healthy", { state: "replacing" }],
+  ])(
+    "that is %s with a shard %j is rebuilding, which no override accepts",
+    async (health, shard) => {
+      const problems = await problemsWith(health, [normal, normal, normal, shard]);
+      expect(problems).toMatchObject([{ type: "RebuildsFinished" }]);
+      expect(withoutAllowed(problems, ["longhorn/a=4"])).toEqual(problems);
+    },
+  );
+
+  test("shows the progress of its shard", async () => {
+    const remainingAt = async (rebuildProgress: number) =>
+      (await problemsWith("degraded", [{ state: "replacing", rebuildProgress }]))[0]?.remaining ??
+      0;
+    expect(await remainingAt(60)).toBeLessThan(await remainingAt(50));
+  });
+
+  test("counts the shards that find no node", async () => {
+    const conditions = [{ type: "Scheduled", status: "False" }];
+    const problems = await problemsWith("degraded", [normal, normal], { conditions });
+    expect(problems.map(nameOfFault)).toEqual(["longhorn/a=2"]);
+  });
+
+  test("is not waited for while all its shards work", async () => {
+    expect(await problemsWith("healthy", Array(4).fill(normal))).toEqual([]);
+  });
+
+  test("is the only reason to list shards, which an older Longhorn does not know", async () => {
+    const paths: string[] = [];
+    await problemsIn(apiWith({ volumes: [volume("a", "degraded")] }, paths));
+    expect(paths.join()).not.toContain("shards");
   });
 });
 
@@ -264,4 +400,19 @@ test.each([
   const budget = { ...named("instance-manager", {}), spec: {} };
   const refusal = await longhorn.budgets.explain(listerFor(api, longhorn), budget, "w1");
   expect(refusal).toMatchObject({ fact, delaySeconds });
+});
+
+test("Longhorn's budget is explained by a last replica that an evicted pod has started again", async () => {
+  const api = apiWith({
+    settings: [named("node-drain-policy", { value: "allow-if-replica-is-stopped" })],
+    volumes: [volume("a", "healthy", { currentNodeID: "w2" }), volume("stopped", "unknown")],
+    replicas: ["a", "stopped"].map((volumeName) => ({
+      spec: { volumeName, nodeID: "w1", healthyAt: now },
+    })),
+  });
+  const budget = { ...named("instance-manager", {}), spec: {} };
+  expect(await longhorn.budgets.explain(listerFor(api, longhorn), budget, "w1")).toMatchObject({
+    fact: "w1 still holds the last replica of a",
+    remedy: expect.stringContaining("stop the pod that uses it"),
+  });
 });
