@@ -9,7 +9,8 @@ import type {
   VolumeStatus,
 } from "../clients/talos/diagnostics.ts";
 import { valueAt } from "../util/values.ts";
-import { documentsIn } from "./parse.ts";
+import { isWithin } from "./lookup.ts";
+import { changesBetween, documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
 import { legacyVolumesIn } from "./volume-layout.ts";
 import { declaredVolumes, slotOf, volumeIdOf, volumeKeysIn } from "./volumes.ts";
@@ -60,6 +61,21 @@ export function changedOsSettings(beforeConfig: string, afterConfig: string): st
   return osSettingsIn(documentsIn(afterConfig))
     .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
     .map(({ id }) => id);
+}
+
+/**
+ * Whether an edit removes kernel modules or sysctls, and does nothing else. A new installer image
+ * does not count, because it has no effect on a node that is installed.
+ */
+export function onlyRemovesKernelSettings(before: string, after: string): boolean {
+  const editable = ["kernel", "kernelModules", "kernelParameters", "installerImage"] as const;
+  return (
+    changesBetween(before, after).every(({ path }) =>
+      editable.some((name) => isWithin(path, name)),
+    ) &&
+    changedOsSettings(before, after).length === 0 &&
+    changedOsSettings(after, before).length > 0
+  );
 }
 
 /** The ID of a volume as a setting, such as `volume u-data`. */

@@ -73,3 +73,15 @@ export function compareSchematics(before: string, after: string): SchematicChang
   const [old, current] = [entriesOf(before), entriesOf(after)];
   return { removed: onlyIn(old, current), added: onlyIn(current, old) };
 }
+
+/** Whether a new schematic lacks extensions of a node's schematic, and is otherwise the same. */
+export function onlyRemovesExtensions(reported: string, declared: string): boolean {
+  try {
+    const { removed, added } = compareSchematics(reported, declared);
+    const areExtensions = removed.every(({ kind }) => kind === "extension");
+    return removed.length > 0 && areExtensions && added.length === 0;
+  } catch {
+    // A node can report any text.
+    return false;
+  }
+}

@@ -68,9 +68,9 @@ export function findFaults(
   const tolerated = before.faults
     .filter((fault) => mayRemain(fault, earlier))
     .filter(({ subject }) => !mustWork.includes(subject.part ?? ""));
-  const compared = before.isNew
-    ? conditions.filter((each) => !isOrdinaryWhenNew(each))
-    : conditions;
+  const compared = conditions.filter(
+    (each) => !isRemovedResource(each) && !(before.isNew && isOrdinaryWhenNew(each)),
+  );
   return withoutAllowed(worseThan(severitiesOf(tolerated), compared), allow);
 }
 
@@ -101,6 +101,10 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   (type === "PodStarts" && reason === "Refused") ||
   // Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app.
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");
+
+/** Whether a node lacks a resource, such as a GPU, that its change may have removed on purpose. */
+export const isRemovedResource = ({ type, reason }: Condition) =>
+  type === "HardwarePresent" && reason === "Removed";
 
 export const isAboutVolume = ({ type, subject }: KnownFault) =>
   type === "OsSettingEffective" && isVolumeSetting(subject.part);

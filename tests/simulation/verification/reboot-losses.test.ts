@@ -9,6 +9,7 @@ import {
   converge,
   disruptionsOf,
   expectFailed,
+  killUpAfter,
   rewriteNode,
   rewriteTalos,
   smallCluster,
@@ -85,12 +86,12 @@ describe("a node that has no GPU after its reboot", () => {
     rewriteNode("w1", (node) =>
       sim.machine("w1").boots > 1 ? merge(node, { status: { allocatable: { gpu: "0" } } }) : node,
     );
-    sim.stack.patch("needsReboot", "w1");
     return sim;
   }
 
   test("fails verification, with the setting that accepts it", async () => {
     const sim = await losingGpu();
+    sim.stack.patch("needsReboot", "w1");
     expectFailed(await sim.up(), [
       "rollback-failed",
       { fact: "the resource gpu", override: "node/w1/gpu" },
@@ -99,9 +100,70 @@ describe("a node that has no GPU after its reboot", () => {
     expect(sim.isCordoned("w1")).toBe(false);
   });
 
-  test("passes if the edit removes a sysctl or kernel module, which may have provided it", async () => {
-    const sim = await losingGpu({ patches: ["sysctl"] });
-    sim.stack.revert("sysctl");
-    await converge(sim);
+  const nvidia = { machine: { kernel: { modules: [{ name: "nvidia" }] } } };
+  const nvidiaDocument = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvidia" };
+  const withModule = { patches: [nvidia, "sysctl"] } satisfies Setup;
+  const withExtension = { stack: { schematicId: "nvidia" } };
+  type Row = [string, Setup, (stack: Simulation["stack"]) => unknown];
+  const declare = (fields: object) => (stack: object) => Object.assign(stack, fields);
+
+  test.each<Row>([
+    ["an upgrade adds an extension", {}, declare({ talosVersion: "v1.14.2", schematicId: "zfs" })],
+    ["an extension is added", {}, declare({ schematicId: "zfs" })],
+    ["an extension is replaced", withExtension, declare({ schematicId: "nvidiaOpen" })],
+    [
+      "an upgrade removes an extension",
+      withExtension,
+      declare({ talosVersion: "v1.14.2", schematicId: "plain" }),
+    ],
+    [
+      "a kernel argument is removed",
+      { stack: { schematicId: "iommu" } },
+      declare({ schematicId: "plain" }),
+    ],
+    [
+      "an edit removes a sysctl, and changes something else",
+      withModule,
+      (stack) => [stack.revert("sysctl"), stack.patch("needsReboot", "w1")],
+    ],
+    [
+      "a module is replaced",
+      withModule,
+      (stack) => [stack.revert(nvidia), stack.patch(drbd, "w1")],
+    ],
+  ])("fails verification if %s", async (_, setup, edit) => {
+    const sim = await losingGpu(setup);
+    edit(sim.stack);
+    const { outcome, error } = await sim.up();
+    expect(outcome).toBe("failed");
+    expect(error).toMatch(/no longer has the resource gpu.*node\/w1\/gpu/s);
+  });
+
+  const accepted = /warning: w1: accepted, because .* no longer has the resource gpu/;
+
+  test.each<Row>([
+    ["an extension", withExtension, declare({ schematicId: "plain" })],
+    [
+      "a module and a sysctl",
+      withModule,
+      (stack) => [stack.revert(nvidia), stack.revert("sysctl")],
+    ],
+    ["a module's document", { patches: [nvidiaDocument] }, (stack) => stack.revert(nvidiaDocument)],
+    [
+      "an extension and its module",
+      { ...withExtension, ...withModule },
+      (stack) => [declare({ schematicId: "plain" })(stack), stack.revert(nvidia)],
+    ],
+  ])("passes with a warning if the change only removes %s", async (_, setup, edit) => {
+    const sim = await losingGpu(setup);
+    edit(sim.stack);
+    expect((await converge(sim)).log.join("\n")).toMatch(accepted);
+  });
+
+  test("gets that warning from the run that resumes the removal", async () => {
+    const sim = await losingGpu(withExtension);
+    sim.stack.schematicId = "plain";
+    await killUpAfter(sim, "upgrade w1");
+    expect((await converge(sim)).log.join("\n")).toMatch(accepted);
   });
 });
