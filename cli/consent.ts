@@ -2,7 +2,8 @@
 import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
 import { consentNameOf, detailsOf } from "../lib/rollout/observe/data/loss.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { forStream, screenStyle as style } from "../lib/util/style.ts";
+import { screenStyle as style } from "../lib/util/style.ts";
+import { print, printToStderr } from "./print.ts";
 import { readConfirmation } from "./prompt.ts";
 
 /** The options of the commands that erase data. */
@@ -35,7 +36,7 @@ export function promptForConsent(
       (text) => `${style.warning("Warning:")} ${text}`,
     );
     const lines = [...describeWipe(clusterName, plan), ...consequences, ...warningLines];
-    process.stderr.write(forStream(`${lines.join("\n")}\n`, process.stderr));
+    printToStderr(lines.join("\n"));
     if (options.yes) return;
 
     const message = `Type the cluster's name (${clusterName}) to continue`;
@@ -46,7 +47,7 @@ export function promptForConsent(
 
 /** Prints what `--dry-run` shows: the disks and the data that the prompt would list. */
 export function printWipePlan(clusterName: string, plan: WipePlan): undefined {
-  console.log(forStream(describeWipe(clusterName, plan).join("\n")));
+  print(describeWipe(clusterName, plan).join("\n"));
 }
 
 /** Returns the lines that name the cluster, its nodes, their disks and the data that is lost. */

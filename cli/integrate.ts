@@ -14,6 +14,7 @@ import { docLink, packageRoot, projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
 import { newestKubernetesVersion, newestTalosVersion } from "./ci/command.ts";
 import type { Integration } from "./integrations.ts";
+import { print } from "./print.ts";
 
 interface GeneratedFile {
   /** The file's absolute path. */
@@ -36,11 +37,11 @@ export async function integrate(tools: readonly Integration[]): Promise<void> {
 
   for (const { path, text, nextStep } of tools.flatMap((tool) => generators[tool]())) {
     if (existsSync(path)) {
-      console.log(`Kept ${relative("", path)}. Move it away to generate it again.`);
+      print(`Kept ${relative("", path)}. Move it away to generate it again.`);
       continue;
     }
     writeAtomically(path, text);
-    console.log(`Wrote ${relative("", path)}${nextStep ? `. ${nextStep}` : ""}`);
+    print(`Wrote ${relative("", path)}${nextStep ? `. ${nextStep}` : ""}`);
   }
 }
 

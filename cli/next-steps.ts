@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { localBackendUrl } from "../lib/setup/backend.ts";
 import { hasBackend } from "../lib/setup/project.ts";
 import { forStream, screenStyle as style } from "../lib/util/style.ts";
+import { printToStderr } from "./print.ts";
 import { canPrompt } from "./prompt.ts";
 import { stackInEnvironment } from "./select-stack.ts";
 
@@ -28,7 +29,7 @@ export function createStack(root: string, stack: string): string[] {
   const advice = hasPassphrase
     ? ""
     : " If Pulumi asks for a new passphrase, choose one and keep it.";
-  console.error(`\nSelecting the Pulumi stack ${stack}.${advice}`);
+  printToStderr(`\nSelecting the Pulumi stack ${stack}.${advice}`);
   const { status } = spawnSync("pulumi", args, { cwd: root, stdio: "inherit" });
   return status === 0 ? ["pulumi up"] : all;
 }
@@ -41,11 +42,3 @@ export const formatNextSteps = (commands: readonly string[]) =>
 export const formatBackupStep = (file: string) =>
   `Back up ${file}: it holds ${file.endsWith(".json") ? "your patches'" : "the cluster's"} secrets, ` +
   "and git ignores it.";
-
-/** Breaks a line between words at 100 columns, and indents the rest. */
-export function wrap(line: string): string {
-  const indent = "      ";
-  const end = line.lastIndexOf(" ", 100);
-  if (line.length <= 100 || end < indent.length) return line;
-  return `${line.slice(0, end)}\n${wrap(indent + line.slice(end + 1))}`;
-}

@@ -9,6 +9,7 @@ import { writeFiles } from "../lib/util/files.ts";
 import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
+import { printToStderr } from "./print.ts";
 import { namedOrAllStacks } from "./select-stack.ts";
 import { readStackOffline } from "./stack.ts";
 
@@ -33,7 +34,7 @@ export async function render(options: RenderOptions): Promise<number> {
     return exitCodes.success;
   } catch (error) {
     if (!(error instanceof UncheckedError)) throw error;
-    console.error(`The machine configs were not rendered.\n${error.message}`);
+    printToStderr(`The machine configs were not rendered.\n${error.message}`);
     return exitCodes.unknown;
   }
 }
@@ -61,7 +62,7 @@ async function renderStacks({ stack, out, diff, saveDiff }: RenderOptions): Prom
 
 async function renderStack(ref: StackRef): Promise<RenderedConfig[]> {
   const { stack, warning } = await readStackOffline(ref);
-  if (warning) console.error(`Warning: ${ref.file}: ${warning}`);
+  if (warning) printToStderr(`Warning: ${ref.file}: ${warning}`);
   return stack.nodes.map((node) => ({
     path: `${ref.name}/${node.hostname}.yaml`,
     header: formatBootImages(stack, node),

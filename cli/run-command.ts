@@ -1,7 +1,7 @@
 import { UserError } from "../lib/util/errors.ts";
 import { redact } from "../lib/util/redact.ts";
 import { exitIfRequestHangs } from "../lib/util/slow-request.ts";
-import { forStream, screenStyle } from "../lib/util/style.ts";
+import { screenStyle } from "../lib/util/style.ts";
 import { exitCodes } from "./exit-codes.ts";
 
 /** The user cancelled a prompt with Ctrl-C or Escape. */
@@ -24,7 +24,7 @@ export async function runCommand(action: () => Promise<unknown>): Promise<void> 
     if (!(error instanceof UserError)) throw error;
     // The filter comes first, because a mark could split a secret that has several lines.
     const text = redact(error.message).replace(/^.*/, screenStyle.danger);
-    process.stderr.write(forStream(`${text}\n`, process.stderr));
+    (await import("./print.ts")).printToStderr(text);
     // A signal handler may already have set the code.
     process.exitCode ||= error instanceof CancelledError ? exitCodes.interrupted : exitCodes.error;
   }

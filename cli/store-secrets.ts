@@ -10,6 +10,7 @@ import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { makeFolder } from "../lib/util/files.ts";
 import { supportedTalos } from "../lib/util/versions.ts";
+import { print } from "./print.ts";
 
 interface StoreSecretsOptions {
   readonly vault: string;
@@ -36,7 +37,7 @@ export async function storeSecrets(file: string, options: StoreSecretsOptions): 
 
   const itemUrl = `op://${vault}/${item}`;
   writeFileSync(file, formatReferences(itemUrl, bundle), { flag: "wx" });
-  console.log(`Stored the secrets in ${itemUrl}. Commit ${file}, which only refers to them.`);
+  print(`Stored the secrets in ${itemUrl}. Commit ${file}, which only refers to them.`);
 }
 
 function prepareFolder(folder: string): void {

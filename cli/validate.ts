@@ -16,6 +16,7 @@ import { pluralize } from "../lib/util/strings.ts";
 import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
+import { print } from "./print.ts";
 import { namedOrAllStacks } from "./select-stack.ts";
 import { openSelectedStack, readStackOffline } from "./stack.ts";
 
@@ -64,7 +65,7 @@ export async function validate(options: ValidateOptions): Promise<number> {
   for (const ref of refs) {
     const result = await validateStack(ref, options);
     stacks.push(result);
-    if (!options.json) console.log(formatValidation(result));
+    if (!options.json) print(formatValidation(result));
   }
 
   const verdicts = stacks.map((stack) => stack.valid);

@@ -12,6 +12,7 @@ import {
 } from "../../lib/config/secrets/certificates.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import type { StackOptions } from "../command.ts";
+import { print } from "../print.ts";
 import { locateStack, selectedStack } from "../select-stack.ts";
 import { type ClientConfigKind, type WriteOptions, writeClientConfig } from "./file.ts";
 
@@ -70,15 +71,11 @@ function save(config: ClientConfig, options: CredentialOptions): void {
   const { kind, usual, context, text, credentials } = config;
   const file = options.out ?? (options.merge ? usual : join(projectRoot, kind));
   const kept = writeClientConfig(kind, file, text, options);
-  console.log(
-    `Wrote the context ${context} to ${file}${options.merge ? ", and selected it" : ""}.`,
-  );
+  print(`Wrote the context ${context} to ${file}${options.merge ? ", and selected it" : ""}.`);
   if (kept)
-    console.log(
-      "Kept the existing certificate, which is valid for longer. To replace it, add --force.",
-    );
+    print("Kept the existing certificate, which is valid for longer. To replace it, add --force.");
 
   const expiry = expiryOf({ ...credentials, ...kept });
   const time = `${expiry.toISOString().slice(0, 16).replace("T", " ")} UTC`;
-  console.log(`The certificate expires at ${time}.`);
+  print(`The certificate expires at ${time}.`);
 }

@@ -1,10 +1,11 @@
 /** The output of `phoebe import`. */
 
 import type { Rebuild } from "../../lib/releases/rebuild/check.ts";
+import { wrap } from "../../lib/rollout/progress/wrap.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
 import { pluralize } from "../../lib/util/strings.ts";
-import { formatBackupStep, wrap } from "../next-steps.ts";
+import { formatBackupStep } from "../next-steps.ts";
 
 /** What an import has found besides the stack itself. */
 export interface Ending {
@@ -65,7 +66,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     `Read ${folder}/patches/ before you commit it, because the import can miss a secret.`,
   ]
     .flatMap((text) => text.split("\n"))
-    .map(wrap)
+    .flatMap((line) => wrap(line, 6))
     .join("\n");
 }
 

@@ -15,6 +15,7 @@ import {
   summarizeUnresolved,
 } from "../../lib/setup/import/templates.ts";
 import { exists } from "../../lib/util/reader.ts";
+import { print } from "../print.ts";
 
 /**
  * Returns the files with private values, and where the cluster's keys are to be stored.
@@ -33,7 +34,7 @@ export async function readSecrets(
   const templates = encrypted === false ? [] : findTemplates(around);
   const items = itemsOf(templates);
   if (items.length > 0)
-    console.log(["Reading the 1Password items that your files refer to:", ...items].join("\n  "));
+    print(["Reading the 1Password items that your files refer to:", ...items].join("\n  "));
   const { read, unresolved } = await readTemplates(around, templates);
   const values = new Map(read.flatMap(({ plaintexts }) => plaintexts));
 
@@ -45,7 +46,7 @@ export async function readSecrets(
 
   const skipped = summarizeUnresolved(unresolved.filter(({ path }) => path !== keys.source));
   for (const { path, detail } of skipped)
-    console.log(`Continuing without some references in ${path}: ${detail}`);
+    print(`Continuing without some references in ${path}: ${detail}`);
   // A secrets file that was passed over only matters if the keys are not safe elsewhere.
   const aboutFiles = keys.files.length > 0 ? [] : (found?.notes ?? []);
   return {

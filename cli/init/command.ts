@@ -12,6 +12,7 @@ import { projectRoot } from "../../lib/util/paths.ts";
 import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
 import { installIfMissing } from "../install.ts";
 import { createStack } from "../next-steps.ts";
+import { printToStderr } from "../print.ts";
 import { discoverMachines } from "./discover.ts";
 import { formatInitSteps, formatMachine, formatNewStack, warnOfNewerTalos } from "./format.ts";
 import { inspectMachine } from "./inspect.ts";
@@ -30,7 +31,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
 
   // Maintenance mode needs no credentials.
   const talos = new Talos({ ca: "", crt: "", key: "" });
-  console.error(`Looking for machines at ${targets.join(", ")}`);
+  printToStderr(`Looking for machines at ${targets.join(", ")}`);
   const machines = await pMap(
     await discoverMachines(talos, targets),
     (address) => inspectMachine(talos, address, versions.talosContract),
@@ -46,7 +47,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   const chosen = stack.nodes.map(({ machine }) => machine);
   for (const warning of [...warnings, ...warnOfNewerTalos(chosen, versions.talosVersion)])
-    console.error(`Warning: ${warning}`);
+    printToStderr(`Warning: ${warning}`);
   console.log(`\n${formatNewStack(stack)}`);
   console.log(`\n${formatInitSteps([...preparation, ...createStack(projectRoot, stack.name)])}`);
 }

@@ -1,5 +1,6 @@
 /** The text that `phoebe init` prints. */
 
+import { wrap } from "../../lib/rollout/progress/wrap.ts";
 import {
   type Disk,
   dataOn,
@@ -10,7 +11,7 @@ import {
 } from "../../lib/setup/new-stack.ts";
 import { shellWord } from "../../lib/util/command-line.ts";
 import { minorOf } from "../../lib/util/versions.ts";
-import { formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
+import { formatBackupStep, formatNextSteps } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
 export function formatDisk(disk: Disk): string {
@@ -30,7 +31,7 @@ export function formatMachine(machine: Machine): string {
   ];
   const lines = [`${machine.address}  ${machine.title}`, ...details.map((line) => `  ${line}`)];
   // The leftover data hint is not wrapped, so that the user can copy its command.
-  return [...lines.map(wrap), ...formatLeftoverData(machine)].join("\n");
+  return [...lines.flatMap((line) => wrap(line, 6)), ...formatLeftoverData(machine)].join("\n");
 }
 
 function formatLeftoverData({ address, disks }: Machine): string[] {
@@ -66,7 +67,7 @@ export function formatNewStack({ name, nodes, secrets }: NewStack): string {
       ({ hostname, machine, disk }) => `  ${hostname} (${machine.address})  ${formatDisk(disk)}`,
     ),
   ]
-    .map(wrap)
+    .flatMap((line) => wrap(line, 6))
     .join("\n");
 }
 

@@ -18,6 +18,7 @@ import { writeAtomically } from "../../lib/util/files.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
+import { print } from "../print.ts";
 
 const secretsFile = "talsecret.yaml";
 
@@ -60,10 +61,10 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   }
   renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
   writeAtomically(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
-  for (const note of apps.notes) console.log(note);
+  for (const note of apps.notes) print(note);
   const subnets = chooseSubnets(stack.nodes);
   if (subnets) {
-    console.log(
+    print(
       `Talos's default subnets overlap your network, so pods get ${subnets.podSubnets} and ` +
         `Services ${subnets.serviceSubnets}. Your own CNI and DNS values must agree with them.`,
     );
