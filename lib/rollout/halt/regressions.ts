@@ -347,6 +347,24 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
   return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];
 }
 
+/**
+ * Like `findWorsened`, after a node's reset. A DaemonSet still counts the removed node, so it is
+ * left out if it works on all the remaining nodes on which it has worked before.
+ */
+export function findWorsenedByRemoval(baseline: Baseline, health: ClusterHealth): Condition[] {
+  const isIntact = (workload: Workload) => {
+    const { working = [] } = baseline.workloads[workloadIdOf(workload)] ?? {};
+    const worksOn = (hostname: string) =>
+      workload.pods.some((pod) => pod.hostname === hostname && isAvailable(pod));
+    const remaining = working.filter((hostname) => health.joined.includes(hostname));
+    return workload.kind === "DaemonSet" && remaining.every(worksOn);
+  };
+  const intact = comparedWorkloads(baseline, health)
+    .filter(isIntact)
+    .map((workload) => conditionId(workloadCondition(workload)));
+  return findWorsened(baseline, health).filter((fault) => !intact.includes(conditionId(fault)));
+}
+
 /** The workloads that lack replicas, whether or not they did before. */
 export const findWorkloadFaults = ({
   workloads,

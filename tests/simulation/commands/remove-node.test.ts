@@ -1,6 +1,7 @@
 /** What `phoebe remove-node` checks before it wipes a machine or deletes its records. */
 import { describe, expect, test } from "vitest";
 import { removeNode } from "../../../lib/operations/remove-node.ts";
+import type { Json } from "../model/machine-config.ts";
 import { noAnswer } from "../model/process.ts";
 import { type Setup, Simulation } from "../simulation.ts";
 import { ignoreCalls, rowsOf, setNodeReady } from "../support/decisions.ts";
@@ -11,6 +12,7 @@ import {
   expectSuccess,
   type Reason,
   reportAsLearner,
+  rewriteApi,
   rewriteEtcdStatus,
   rewriteTalos,
   smallCluster,
@@ -208,4 +210,29 @@ test("a member that accepts its reset and does not carry it out has a way out", 
   sim.inject("powerOff", "c3");
   sim.wait(120);
   await expectSuccess(sim, sim.removeNode("c3", "lost"));
+});
+
+describe("after a reset, a DaemonSet that still counts the removed node", () => {
+  /** Removes w1. From its reset on, the DaemonSet `proxy` has no active pod on these nodes. */
+  async function logWithoutPodsOn(...hostnames: string[]) {
+    const sim = await smallCluster();
+    sim.cluster.workloads.add("DaemonSet", "proxy");
+    sim.wait(600);
+    let missing: string[] = [];
+    sim.after("reset w1", () => (missing = hostnames));
+    const isGone = ({ metadata, spec }: Json) =>
+      metadata.name.startsWith("proxy") && missing.includes(spec.nodeName);
+    rewriteApi(/pods\?.*status.phase/, ({ items }) => ({
+      items: items.filter((pod: Json) => !isGone(pod)),
+    }));
+    return (await expectSuccess(sim, sim.removeNode("w1", "reset"))).log.join("\n");
+  }
+
+  test("causes no warning", async () => {
+    expect(await logWithoutPodsOn("w1")).not.toContain("worse than before");
+  });
+
+  test("causes a warning if it has lost a pod on another node", async () => {
+    expect(await logWithoutPodsOn("w1", "c1")).toMatch(/worse than before.*DaemonSet apps\/proxy/);
+  });
 });
