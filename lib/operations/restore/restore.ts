@@ -59,7 +59,13 @@ import {
 } from "./lost-quorum.ts";
 import { findUnfinishedRestore, type RecordStore, renewRecord } from "./record.ts";
 import { assertAllMembersReplaced, hasQuorum, wipeTogether } from "./replace.ts";
-import { finishEtcd, readBootIds, resynchronizeNodes } from "./resynchronize.ts";
+import {
+  describeBlankWorkers,
+  findBlankWorkers,
+  finishEtcd,
+  readBootIds,
+  resynchronizeNodes,
+} from "./resynchronize.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
 
 /** The arguments of `restoreCluster`. */
@@ -340,12 +346,14 @@ async function describeWipes(
     partitions,
     installDisk: machine ? undefined : await readDisk(node, address),
   });
+  const blankWorkers = await findBlankWorkers(context, restore.nodes);
   return {
     nodes: await Promise.all(members.map(describe)),
     losses: await listLosses(context, wipesOf(context, members)),
     warnings: [
       ...findWarnings(restore, members),
       ...(await warnIfResumable(context, restore, members)),
+      ...(blankWorkers.length > 0 ? [`${describeBlankWorkers(blankWorkers)}.`] : []),
     ],
     identityWarnings: members.flatMap(({ node, address }) =>
       warnIfOnlyAtMaintenanceAddress(node, address),

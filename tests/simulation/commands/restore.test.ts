@@ -180,6 +180,22 @@ describe("restore succeeds", () => {
     expect(run.log.join()).toContain("w1 is paused or down");
   });
 
+  test("with a worker in maintenance mode, which then needs a higher generation", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.wipe("w1");
+    sim.wait(120);
+    const beforeConsent: string[] = [];
+    sim.user.askConsent = async ({ warnings }) => void beforeConsent.push(...warnings);
+    const log = (await expectSuccess(sim, sim.restore())).log.join("\n");
+    const advice = /w1 is in maintenance mode.*raise its generation/;
+    expect(beforeConsent.join()).toMatch(advice);
+    expect(log).toMatch(advice);
+    expect(log).not.toContain("paused or down");
+
+    sim.stack.node("w1").generation = 2;
+    await converge(sim);
+  });
+
   test("with a worker that reboots by itself before the restore resumes", async () => {
     const sim = await clusterWithoutQuorum();
     sim.after("bootstrap", () => sim.kill());
