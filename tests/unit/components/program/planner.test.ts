@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { warned } from "../../../../components/program/log.ts";
+import { log, warned } from "../../../../components/program/log.ts";
 import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type PlannedStack, planStack } from "../../../../lib/operations/plan-stack.ts";
@@ -14,6 +14,7 @@ vi.mock("../../../../components/program/binding.ts", () => ({
   bindUpdate: vi.fn(),
   limitsFrom: () => [],
 }));
+vi.mock("../../../../components/program/log.ts", { spy: true });
 vi.mock("../../../../components/program/progress.ts");
 vi.mock("../../../../lib/config/check-tools.ts", () => ({
   checkTools: vi.fn(),
@@ -81,6 +82,16 @@ test("a warning of the rebuild check is labelled only by Pulumi", async () => {
 test("a note of the rebuild check is not a warning", async () => {
   await planWithVerdict(true, "passes", [{ severity: "note", path: "GitOps", detail: "next" }]);
   expect([...warned].join()).not.toContain("GitOps");
+});
+
+test.each([
+  ["passes", 1],
+  ["nodes-only", 0],
+] as const)("the rebuild check's verdict %s is shown %i times", async (verdict, count) => {
+  vi.mocked(log).mockClear();
+  await planWithVerdict(true, verdict);
+  const shown = vi.mocked(log).mock.calls.filter(([, text]) => text.includes("Rebuild check"));
+  expect(shown).toHaveLength(count);
 });
 
 test("the plan of a running cluster renders no chart", async () => {
