@@ -8,6 +8,7 @@ import { parseCluster } from "../../../lib/config/cluster.ts";
 import { readStack } from "../../../lib/config/load.ts";
 import { readSchematics } from "../../../lib/config/machines/schematic.ts";
 import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
+import { documentsIn } from "../../../lib/machine-config/parse.ts";
 import { defaultSettings, project } from "../../support/project.ts";
 import { codeBlocks } from "../../unit/docs/pages.ts";
 
@@ -58,6 +59,32 @@ test.each(examples.map(({ location, text }) => [location, text]))(
     await validate(text);
   },
 );
+
+test("the examples have only those legacy keys for which Talos 1.14 has no document", () => {
+  const keys = examples
+    .filter(({ text }) => /^(machine|cluster):$/m.test(text))
+    .flatMap(({ text }) => Object.entries<object>(parse(text)))
+    .flatMap(([section, content]) => Object.keys(content).map((key) => `${section}.${key}`));
+  expect(keys.sort()).toEqual([
+    // The guide needs the two keys of an old cluster, whose contract has them in this form.
+    "cluster.aescbcEncryptionSecret",
+    "cluster.etcd",
+    "cluster.secretboxEncryptionSecret",
+    // `UnattendedInstallConfig` has no `grubUseUKICmdline`.
+    "machine.install",
+  ]);
+});
+
+test("no patch of the guide to networking changes the form of a document", async () => {
+  const documentsWith = async (patch: string) => {
+    const { configs } = await validatePatch(patch);
+    return [...configs.values()].flatMap((config) => [...documentsIn(config).keys()]);
+  };
+  const usual = await documentsWith("machine: { sysctls: { vm.swappiness: '10' } }");
+  for (const { location, text } of examples)
+    if (location.includes("networking.md") && /Subnets:/.test(text))
+      expect(await documentsWith(text), location).toEqual(usual);
+});
 
 test("the files of the guide to mixed hardware make one stack, without warnings", async () => {
   const [entries = "", ...files] = examples

@@ -114,8 +114,14 @@ async function runImport() {
 let imported: ReturnType<typeof runImport> | undefined;
 const importOnce = () => (imported ??= runImport());
 
+const swappiness = {
+  apiVersion: "v1alpha1",
+  kind: "SysctlConfig",
+  params: { "vm.swappiness": "10" },
+};
+
 async function validateTypo(): Promise<string> {
-  const patch = 'machine:\n  sysctl:\n    vm.swappiness: "10"\n';
+  const patch = 'apiVersion: v1alpha1\nkind: SysctlConfig\nparam:\n  vm.swappiness: "10"\n';
   return (await cliProject({ "patches/global/swappiness.yaml": patch }).run("validate")).stdout;
 }
 
@@ -156,7 +162,7 @@ export const runs: Record<string, () => Promise<string>> = {
   adoption: () => previewText(Simulation.unmanaged(setup)),
   "new node": after((sim) => sim.addNode("w2"), previewText),
   upgrade: after(declareUpgrade, previewText),
-  patch: after(({ stack }) => stack.patch("sysctl"), previewText),
+  patch: after(({ stack }) => stack.patch(swappiness), previewText),
   drift: after((sim) => {
     sim.drift("w1", "sysctl");
     sim.wait(60);
