@@ -20,7 +20,7 @@ export interface Storage {
 }
 
 /** A disk that Talos may write a new volume to. */
-export interface Target {
+interface Target {
   readonly disk: Disk;
   /** Whether Talos only adds a partition to the disk's GPT. */
   readonly usesFreeSpace: boolean;
@@ -98,7 +98,7 @@ export async function placeVolumes(
         : undefined;
     const isReady = status?.phase === "ready";
     const inUse = storage.contents.find(({ device }) => isReady && device === status.device);
-    const isInUse = isReady && (inUse !== undefined || !status.device);
+    const isInUse = inUse !== undefined || (isReady && status.type === "directory");
     const formerDisk = formerDisks[volume.id];
     const search = { ...storage, volume, status, inUse, matches, formerDisk };
     placements.push({ volume, status, isInUse, outcome: find(search) ?? create(search, gapsLeft) });
