@@ -10,7 +10,7 @@ import { readSchematics } from "../../../lib/config/machines/schematic.ts";
 import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
 import { documentsIn } from "../../../lib/machine-config/parse.ts";
 import { defaultSettings, project } from "../../support/project.ts";
-import { codeBlocks } from "../../unit/docs/pages.ts";
+import { codeBlocks, exampleIn } from "../../unit/docs/pages.ts";
 
 const stackFile = "Pulumi.home.yaml";
 
@@ -90,7 +90,10 @@ test("the files of the guide to mixed hardware make one stack, without warnings"
   const [entries = "", ...files] = examples
     .filter(({ location }) => location.includes("mixed-hardware.md"))
     .map(({ text }) => text);
-  const root = project(Object.fromEntries(files.map((text) => [/^# (.*)/.exec(text)?.[1], text])));
+  const root = project({
+    ...Object.fromEntries(files.map((text) => [/^# (.*)/.exec(text)?.[1], text])),
+    "stacks/home/patches/groups/longhorn/volume.yaml": exampleIn("disks", "UserVolumeConfig"),
+  });
   const { warnings, configs } = await readStack(root, stackFile, {
     ...base,
     schematic: "stacks/home/schematic.yaml",
@@ -98,7 +101,7 @@ test("the files of the guide to mixed hardware make one stack, without warnings"
     nodes: [...base.nodes, ...parse(entries)],
   });
   expect(warnings).toEqual([]);
-  for (const text of ["nvidia_uvm", "longhorn"]) {
+  for (const text of ["nvidia_uvm", "UserVolumeConfig"]) {
     expect(configs.get("tower")).toContain(text);
     expect(configs.get("pi")).not.toContain(text);
   }
