@@ -14,7 +14,7 @@ const unbreakablePatterns = [
   /PHOEBE_ALLOW=\S+ (?=pulumi|phoebe)/,
   /(pulumi|phoebe) up( --stack \S+)?/,
   /phoebe:allow: \[[^[\]]*\]/,
-  /--erase-data \S+( \\)?/,
+  /--erase-data ('.*'|\S+)( \\)?/,
   // A patch to copy, such as `{machine: {install: {wipe: false}}}`.
   /\{.{0,500}\}/,
   // Any other command, from a lead-in such as "run " to the end of its clause. A line that begins

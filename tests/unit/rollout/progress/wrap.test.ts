@@ -20,3 +20,8 @@ test("a list item continues below its text", () => {
 test("colors take no room", () => {
   expect(wrap(screenStyle.danger(words(20))).map(withoutMarks)).toEqual([words(19), "  word"]);
 });
+
+test("a quoted value of --erase-data stays on one line", () => {
+  const option = `     --erase-data 'w1:/var/${words(20)}' \\`;
+  expect(wrap(option)).toEqual([option]);
+});
