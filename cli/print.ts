@@ -3,7 +3,7 @@ import { wrap } from "../lib/rollout/progress/wrap.ts";
 import { filterText } from "../lib/util/redact.ts";
 import { forStream } from "../lib/util/style.ts";
 
-/** Breaks long lines between words in a terminal. A pipe keeps them, so that they can be searched. */
+/** Breaks long lines between words in a terminal. A pipe keeps them, so that grep finds them. */
 function format(text: string, stream: NodeJS.WriteStream): string {
   // Filter the text first, because a wrapped secret would not be recognized.
   const lines = filterText(text).split("\n");

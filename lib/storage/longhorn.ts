@@ -188,7 +188,7 @@ async function readSettings(list: ListResources) {
   };
 }
 
-/** Lists the volumes for whose sake Longhorn would never release a node, grouped by their remedy. */
+/** Lists the volumes for which Longhorn would never release a node, grouped by their remedy. */
 async function findBlockingVolumes(list: ListResources, nodeName: string): Promise<DrainBlocker[]> {
   const { drainPolicy: policy, allowsSameNode } = await readSettings(list);
   if (policy === "always-allow") return [];
@@ -347,8 +347,8 @@ function describeDegraded(
   parts: Parts,
   replenishmentWaitSeconds: number,
 ): StorageProblem[] {
-  // Longhorn rebuilds a few volumes at a time, and the others wait their turn. A failed shard's wait
-  // counts as its rebuild, because no budget would protect the volume's other shards.
+  // Longhorn rebuilds a few volumes at a time, and the others wait their turn. A failed shard's
+  // wait counts as its rebuild, because no budget would protect the volume's other shards.
   const isAnyRebuilding = degraded.some((volume) => rebuildOf(volume, parts));
   const healing = degraded.filter(
     (volume) =>
@@ -413,7 +413,7 @@ const engineOf = ({ metadata }: Volume, engines: readonly Engine[]) =>
 
 const isErasureCoded = ({ spec }: Volume) => spec?.dataLayout?.type === "sharded";
 
-/** Lists all shards. It asks only if a volume has any, because an older Longhorn has no such CRD. */
+/** Lists all shards. It asks only if a volume has any, because an older Longhorn lacks the CRD. */
 const listShards = async (list: ListResources, volumes: readonly Volume[]) =>
   volumes.some(isErasureCoded) ? list<Shard>("shards") : [];
 

@@ -402,7 +402,7 @@ test.each([
   expect(refusal).toMatchObject({ fact, delaySeconds });
 });
 
-test("Longhorn's budget is explained by a last replica that an evicted pod has started again", async () => {
+test("Longhorn's budget is explained by a last replica that runs again", async () => {
   const api = apiWith({
     settings: [named("node-drain-policy", { value: "allow-if-replica-is-stopped" })],
     volumes: [volume("a", "healthy", { currentNodeID: "w2" }), volume("stopped", "unknown")],
