@@ -118,9 +118,13 @@ export function legacyVolumesIn(documents: Documents): WantedVolume[] {
 export const hasVolume = (config: string, volume: WantedVolume) =>
   wantedVolumesIn(config).some((each) => isDeepStrictEqual(each, volume));
 
-/** Whether an edit adds a volume, or changes what Talos looks for. */
+/** Whether an edit adds or removes a volume, or changes what Talos looks for. */
 export const editsVolumes = (active: string, config: string) =>
-  wantedVolumesIn(config).some((volume) => !hasVolume(active, volume));
+  !isDeepStrictEqual(wantedVolumesIn(active), wantedVolumesIn(config));
+
+/** Whether a boot waits for a volume, so that the node does not start without it. */
+export const holdsUpBoot = ({ id, partitionNumber }: WantedVolume) =>
+  isSystemVolume(id) || partitionNumber !== undefined;
 
 /** Whether a selector can match only the system disk, on any machine. */
 export const needsSystemDisk = ({ selector }: WantedVolume) =>

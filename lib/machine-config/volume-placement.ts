@@ -7,7 +7,6 @@
  */
 import type { Disk, DiskContent } from "../clients/talos/api.ts";
 import type { VolumeStatus } from "../clients/talos/diagnostics.ts";
-import { isAttachedLater } from "../clients/talos/specs.ts";
 import { bytesOf, selectDisks } from "./install-disk.ts";
 import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
 
@@ -153,8 +152,8 @@ function findPartition(search: Search, labelled: DiskContent | undefined): Outco
   if (content?.format === undefined) return undefined;
   const needsFormatting = !inUse && !content.format && (filesystem || isEncrypted);
   if (!needsFormatting) return judgeContent(search, content);
-  // Without the volume's label, the partition may be anyone's, with a filesystem such as NTFS.
-  const overwrites = partitionNumber ? [content] : [];
+  // A partition without the volume's label may hold NTFS, and a raw volume may hold anything.
+  const overwrites = partitionNumber || !filesystem ? [content] : [];
   const targets = search.disks
     .filter(({ dev_path }) => dev_path === content.parent)
     .map((disk) => ({ disk, usesFreeSpace: true, overwrites }));
@@ -173,9 +172,8 @@ function findWholeDisk(search: Search): Outcome {
   const blankDisks = search.disks.filter((disk) => !disk.readonly && !formatOf(search, disk));
   if (!search.matches)
     return { type: "unknown", targets: blankDisks.map((disk) => asTarget(search, disk)) };
-  // The disks that pods attach are not there when a boot looks for an existing volume.
   const matches = search.matches.filter(
-    (disk) => !inUse || disk.dev_path === inUse.device || !isAttachedLater(disk),
+    (disk) => !inUse || disk.dev_path === inUse.device || !appearsLater(disk, inUse.device),
   );
   const [disk, another] = matches;
   if (!disk || another)
@@ -186,26 +184,30 @@ function findWholeDisk(search: Search): Outcome {
   if (inUse && inUse.device !== path && !returns)
     return { type: "conflict", in: "disk", is: inUse.device, wanted: path };
   const content = contents.find(({ device }) => device === path);
-  if (content && (content.format || content === inUse)) return judgeContent(search, content);
-  const target = asTarget(search, disk);
-  // Talos takes the disk for blank, but mkfs.xfs then refuses to overwrite its partition table.
-  return target.overwrites.length > 0
-    ? { type: "conflict", in: "filesystem", is: "an MBR", wanted: String(search.volume.filesystem) }
-    : { type: "new", targets: [target] };
+  return content && (content.format || content === inUse)
+    ? judgeContent(search, content)
+    : { type: "new", targets: [asTarget(search, disk)] };
 }
 
-/** Compares a volume with what is on its partition or disk. */
+/** Whether a disk appears only after a boot has looked for the volume on `device`. */
+const appearsLater = ({ dev_path, bus_path = "", secondary_disks = [] }: Disk, device: string) =>
+  // Pods attach iSCSI and Ceph volumes, and Talos maps an encrypted volume once it has found it.
+  bus_path.includes("session") ||
+  /^\/dev\/[rn]bd/.test(dev_path) ||
+  secondary_disks.some((name) => `/dev/${name}` === device);
+
+/** Compares a volume with the one that is on its partition or disk. */
 function judgeContent({ volume, status, inUse }: Search, content: DiskContent): Outcome {
-  const isInUse = content === inUse;
-  // Only Talos can look into an encrypted volume, and only once it has opened that volume.
-  const inside = isInUse ? status?.filesystem : undefined;
+  // Only the status shows what is inside an encrypted volume, or that a raw volume has no encryption.
+  if (content === inUse) {
+    const actual = { isEncrypted: !!status?.keyTypes?.length, filesystem: status?.filesystem };
+    return findConflict(actual, volume) ?? { type: "kept" };
+  }
   const isEncrypted = content.format === "luks";
-  // Talos may not have probed a volume again since it has formatted that volume.
-  const actual = content.format && {
-    isEncrypted,
-    filesystem: isEncrypted ? inside : content.format,
-  };
-  return (actual && findConflict(actual, volume)) || { type: isInUse ? "kept" : "found" };
+  // Whoever uses a raw volume may put anything there, including an encryption of their own.
+  const takesAnything = !volume.filesystem && !volume.isEncrypted;
+  const actual = { isEncrypted, filesystem: isEncrypted ? undefined : content.format };
+  return (!takesAnything && findConflict(actual, volume)) || { type: "found" };
 }
 
 /** Returns the first difference between a volume and what is known of the real one. */
@@ -216,12 +218,10 @@ function findConflict(
   const conflict = (property: Property, is: string, wanted: string) =>
     ({ type: "conflict", in: property, is, wanted }) as const;
   if (actual.type && actual.type !== type) return conflict("type", actual.type, type);
-  // Whoever uses a raw volume may encrypt it too.
-  const isOwnersLuks = !filesystem && !isEncrypted;
   const [is, wanted] = isEncrypted ? ["unencrypted", "encrypted"] : ["encrypted", "unencrypted"];
-  if (actual.isEncrypted === !isEncrypted && !isOwnersLuks)
-    return conflict("encryption", is, wanted);
-  return actual.filesystem && filesystem && actual.filesystem !== filesystem
+  if (actual.isEncrypted === !isEncrypted) return conflict("encryption", is, wanted);
+  // A status spells `swap` as `swapi`.
+  return filesystem && actual.filesystem && !actual.filesystem.startsWith(filesystem)
     ? conflict("filesystem", actual.filesystem, filesystem)
     : undefined;
 }

@@ -36,13 +36,15 @@ export function schematicIn(extensions: readonly Resource<"extensions">[]): stri
   );
 }
 
-/** Whether a disk is a network volume or a mapped device, which Linux lists as disks too. */
-export const isAttachedLater = ({ bus_path = "" }: Disk) => /virtual|session/.test(bus_path);
-
 /** Describes the local, writable disks, by WWID or serial number. */
 export function describePhysicalDisks(disks: readonly Disk[]): Record<string, string> {
+  // Linux also lists attached network volumes as disks.
   const physical = disks.filter(
-    (disk) => (disk.wwid || disk.serial) && !disk.readonly && !disk.cdrom && !isAttachedLater(disk),
+    (disk) =>
+      (disk.wwid || disk.serial) &&
+      !disk.readonly &&
+      !disk.cdrom &&
+      !/virtual|session/.test(disk.bus_path ?? ""),
   );
   return Object.fromEntries(
     physical.map(({ wwid, serial = "", dev_path, model = "" }) => [

@@ -3,7 +3,7 @@
 import { livePartOf } from "../../machine-config/impact.ts";
 import { editsVolumes, needsSystemDisk } from "../../machine-config/volume-layout.ts";
 import { type Placement, targetsOf } from "../../machine-config/volume-placement.ts";
-import { encryptsState, locksState, mayLockState } from "../../machine-config/volumes.ts";
+import { encryptsState, mayLockState } from "../../machine-config/volumes.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, warning } from "../model/finding.ts";
 import { type Format, reboots } from "../model/plan.ts";
@@ -12,11 +12,10 @@ import { describeDevice, type InstallDisks, systemDiskOf } from "../observe/inst
 import type { ConfiguredNode } from "../observe/observe.ts";
 import { refuseLockingReboot } from "../validation/volume-keys.ts";
 import {
+  checkBoot,
+  creatablePlacementsOn,
   editedPlacementsOn,
-  pendingPlacementsOn,
   placementsOnInstall,
-  refuseLostAtBoot,
-  selectLostAtBoot,
 } from "../validation/volumes.ts";
 import type { Task } from "./task.ts";
 
@@ -49,7 +48,7 @@ export function formatsOnInstall(node: NodeSpec, disks: InstallDisks | undefined
  * volume, it keeps to that device. And while a volume has failed, pods start with the empty
  * directory in its place.
  */
-const selectStuck = (node: NodeSpec, machine: ConfiguredNode) =>
+const selectNeedingReboot = (node: NodeSpec, machine: ConfiguredNode) =>
   editedPlacementsOn(node, machine).filter(
     ({ status, outcome }) =>
       outcome.type !== "kept" && (status?.device !== undefined || status?.phase === "failed"),
@@ -61,8 +60,8 @@ export function withVolumes(tasks: Task[], node: NodeSpec, machine: ConfiguredNo
     tasks.find(({ config }) => editsVolumes(machine.active, config)) ??
     tasks.find(({ action }) => reboots(action));
   if (!task) return tasks;
-  const action = { ...task.action, ...formatsOf(pendingPlacementsOn(node, machine)) };
-  const needsReboot = action.type === "config" && selectStuck(node, machine).length > 0;
+  const action = { ...task.action, ...formatsOf(creatablePlacementsOn(node, machine)) };
+  const needsReboot = action.type === "config" && selectNeedingReboot(node, machine).length > 0;
   return tasks.with(tasks.indexOf(task), {
     ...task,
     action: needsReboot ? { ...action, mode: "reboot" } : action,
@@ -71,20 +70,17 @@ export function withVolumes(tasks: Task[], node: NodeSpec, machine: ConfiguredNo
 
 /** Says why the edit of a volume reboots a node. */
 export const explainVolumeReboot = (node: NodeSpec, machine: ConfiguredNode): Finding[] =>
-  selectStuck(node, machine).map(({ volume }) =>
+  selectNeedingReboot(node, machine).map(({ volume }) =>
     warning(`it needs a reboot, because only then do its pods get the volume ${volume.id}`),
   );
 
-/** Whether a boot with the active config would lock a node, or would lose one of its volumes. */
-export const endangersBoot = ({ active, details }: ConfiguredNode) =>
-  locksState(active) || selectLostAtBoot(details?.volumes?.active).length > 0;
-
-/** Refuses tasks that reboot a node, although they leave such a danger in place. */
+/** Refuses tasks that reboot a node, if that boot would lock the node or lose a volume. */
 export function checkReboots(
   tasks: readonly Task[],
   node: NodeSpec,
-  { active, talosVersion, details }: ConfiguredNode,
+  machine: ConfiguredNode,
 ): Finding[] {
+  const { active, talosVersion } = machine;
   const first = tasks.find(({ action }) => reboots(action));
   if (!first) return [];
   const before = tasks[tasks.indexOf(first) - 1]?.config ?? active;
@@ -92,8 +88,5 @@ export function checkReboots(
   const locks =
     encryptsState(active) &&
     mayLockState(node.machineConfig, livePartOf(before, first.config, talosVersion));
-  return [
-    ...(locks ? [refuseLockingReboot()] : []),
-    ...refuseLostAtBoot(node, details?.volumes?.declared ?? []),
-  ];
+  return [...(locks ? [refuseLockingReboot()] : []), ...checkBoot(node, machine, "declared")];
 }

@@ -8,14 +8,17 @@ import {
   describeNoRoom,
   findCrowdedOut,
   hasVolume,
+  holdsUpBoot,
   isSystemVolume,
 } from "../../machine-config/volume-layout.ts";
 import { type Placement, placeUnread } from "../../machine-config/volume-placement.ts";
+import { locksState } from "../../machine-config/volumes.ts";
 import { commandLine } from "../../util/command-line.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { describeDevice, type InstallDisks } from "../observe/install-disk.ts";
-import type { ConfiguredNode } from "../observe/observe.ts";
+import { type ConfiguredNode, isObservedBroken } from "../observe/observe.ts";
+import type { ObservedVolumes } from "../observe/volumes.ts";
 import { runbook } from "../stop/catalog.ts";
 import { edit } from "../stop/remedy.ts";
 
@@ -32,16 +35,16 @@ export const editedPlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
   placementsOn(node, machine).filter(({ volume }) => !hasVolume(machine.active, volume));
 
 /**
- * Places the volumes that a change of a running node may cause Talos to create. Besides the edited
- * ones, those are the volumes that wait for another, and those whose disk has gone since the boot.
- * Talos keeps trying to create a volume that has failed, so no change brings that about.
+ * Whether Talos has yet to create an unchanged volume: it waits for another volume, or its disk has
+ * gone since the boot. Talos keeps trying to create a failed volume, so no change brings that about.
  */
-export const pendingPlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
+const awaitsCreation = ({ status, outcome }: Placement) =>
+  "targets" in outcome && (status?.phase === "waiting" || status?.phase === "ready");
+
+/** Places the volumes that a change of a running node may cause Talos to create. */
+export const creatablePlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
   placementsOn(node, machine).filter(
-    ({ volume, status }) =>
-      !hasVolume(machine.active, volume) ||
-      status?.phase === "waiting" ||
-      status?.phase === "ready",
+    (placement) => !hasVolume(machine.active, placement.volume) || awaitsCreation(placement),
   );
 
 /** Refuses each of these volumes that Talos could not set up as it is declared. */
@@ -50,7 +53,9 @@ export function checkPlacements(node: NodeSpec, placements: readonly Placement[]
     const problem = describeProblem(node, placement);
     if (!problem) return [];
     if (placement.outcome.type === "conflict") return refuseConflict(placement, problem);
-    const fix = edit(`Correct the volume's selector or size. See ${runbook.disks}.`);
+    const fix = edit(
+      `Correct the volume's selector or size, or provide a blank disk. See ${runbook.disks}.`,
+    );
     return refusal("volume-disk", problem, fix);
   });
 }
@@ -89,24 +94,36 @@ function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string
   }[outcome.reason];
 }
 
-/** Selects the volumes that work now, and that a boot with their config would not find again. */
-export const selectLostAtBoot = (placements: readonly Placement[] = []) =>
-  placements.filter(
-    ({ isInUse, outcome: { type } }) => isInUse && (type === "conflict" || type === "fails"),
+/**
+ * Selects the volumes that a boot with one of a node's configs would not find, although the node
+ * uses them now, or does not start without them.
+ */
+function selectLostAtBoot(machine: ConfiguredNode, config: keyof ObservedVolumes): Placement[] {
+  const works = !isObservedBroken(machine);
+  return (machine.details?.volumes?.[config] ?? []).filter(
+    ({ volume, isInUse, outcome: { type } }) =>
+      (type === "conflict" || type === "fails") && (isInUse || (works && holdsUpBoot(volume))),
+  );
+}
+
+/** Refuses a boot with a config that would lose a volume. */
+export const checkBoot = (node: NodeSpec, machine: ConfiguredNode, config: keyof ObservedVolumes) =>
+  checkPlacements(node, selectLostAtBoot(machine, config)).map(
+    (finding): Finding => ({ ...finding, message: `it cannot reboot safely: ${finding.message}` }),
   );
 
+/** Selects the volumes that a boot with the active config would create on a disk. */
+export const createdAtBoot = ({ details }: ConfiguredNode) =>
+  (details?.volumes?.active ?? []).filter(awaitsCreation);
+
 /**
- * Refuses a reboot after which these volumes would be gone. Their config is already active, because
- * Talos accepts such an edit and goes on using the volume as it is.
+ * Whether a boot with the active config would lock a node, lose a volume, or format a disk. A new
+ * config then precedes an upgrade, and is not rolled back.
  */
-export const refuseLostAtBoot = (node: NodeSpec, placements: readonly Placement[]): Finding[] =>
-  selectLostAtBoot(placements).map((placement) =>
-    refusal(
-      "volume-format",
-      `it cannot reboot with an earlier edit: ${describeProblem(node, placement)}`,
-      edit(`Declare the volume as it is, and run ${commandLine("up")}. See ${runbook.newVolume}.`),
-    ),
-  );
+export const endangersBoot = (machine: ConfiguredNode) =>
+  locksState(machine.active) ||
+  selectLostAtBoot(machine, "active").length > 0 ||
+  createdAtBoot(machine).some(({ status }) => status?.phase === "ready");
 
 /** Says what it takes to change a partition's size or disk. See grow.go in Talos's source. */
 export const warnOfResizing = (node: NodeSpec, machine: ConfiguredNode): Finding[] =>

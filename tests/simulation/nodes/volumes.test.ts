@@ -123,6 +123,17 @@ describe("a new volume", () => {
     expect((await converge(sim)).planText).toMatch(/Erases \/dev\/sdc .* on w1\./);
   });
 
+  test("is rolled back at once if it takes a whole disk whose MBR Talos cannot format", async () => {
+    const sim = await newCluster();
+    sim.machine("w1").disks.add("sdc", { holds: "mbr" });
+    declare(sim, whole);
+    expectStopped(await sim.up(), { check: "disk-data" });
+    sim.stack.node("w1").eraseData = ["disk-sdc#1"];
+    const run = await sim.up();
+    expectFailed(run, ["rolled-back", "partition table"]);
+    expect(run.seconds).toBeLessThan(120);
+  });
+
   test("of machine.disks needs consent for a partition that Talos does not recognize", async () => {
     const sim = await newCluster();
     sim.machine("w1").disks.add("sdc", { holds: "gpt", format: "" });
@@ -133,7 +144,6 @@ describe("a new volume", () => {
   test.each([
     ["machine.disks", "gpt", legacyDisk("sdc"), "would find ext4"],
     ["a whole disk", "gpt", whole, "would find gpt"],
-    ["a whole disk", "mbr", whole, "would find an MBR"],
   ] as const)("is refused as %s on a used disk with %s", async (_, holds, patch, message) => {
     const sim = await newCluster();
     sim.machine("w1").disks.add("sdc", { holds });
@@ -234,6 +244,7 @@ describe("an existing volume", () => {
     ["its filesystem changes", partition, { ...partition, filesystem: { type: "ext4" } }],
     ["it gets encrypted", partition, { ...partition, ...encrypted([key.nodeId(0)]) }],
   ];
+  const rawEncrypted = rawVolume("osd", on(byName("sdc")), encrypted([key.nodeId(0)]));
   const notSystem = userVolume("data", wholeDisk("!system_disk"));
 
   test.each(edits)("is refused if %s", async (_, before, after) => {
@@ -247,9 +258,9 @@ describe("an existing volume", () => {
     async (_, before, after) => {
       const { sim, w1 } = await withVolumes(before);
       editWithoutCheck(sim, after);
-      expectStopped(await sim.reboot("w1"), ["refused", { check: "volume-format" }]);
+      expectStopped(await sim.reboot("w1"), ["refused", "it cannot reboot safely"]);
       sim.stack.node("w1").talosVersion = "v1.14.2";
-      expectStopped(await sim.up(), { check: "volume-format" });
+      expectStopped(await sim.up(), "it cannot reboot safely");
 
       declare(sim, before);
       await converge(sim);
@@ -267,6 +278,72 @@ describe("an existing volume", () => {
     declare(sim, before);
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
     expect(w1.volumes.filesIn("u-data")).toEqual(["photo"]);
+  });
+
+  test.each([
+    ["gets", rawVolume("osd", on(byName("sdc"))), rawEncrypted],
+    ["loses", rawEncrypted, rawVolume("osd", on(byName("sdc")))],
+  ])("is refused if it is raw, and %s its encryption", async (_, before, after) => {
+    const { sim } = await withVolumes(before);
+    declare(sim, after);
+    expectStopped(await sim.up(), { check: "volume-format" });
+  });
+
+  test("that is raw needs consent to be encrypted after it was removed", async () => {
+    const { sim } = await withVolumes(rawVolume("osd", on(byName("sdc"))));
+    declare(sim);
+    await converge(sim);
+    declare(sim, rawEncrypted);
+    expectStopped(await sim.up(), { check: "disk-data" });
+  });
+
+  test("is refused if its new selector also matches a loop device", async () => {
+    const { sim, w1 } = await withVolumes(whole);
+    w1.disks.remove("sdd");
+    const loop = { dev_path: "/dev/loop0", bus_path: "/virtual", readonly: true };
+    rewriteTalos("blockDevices", (disks) => [loop, ...disks]);
+    declare(sim, userVolume("data", wholeDisk('!(disk.serial in ["system", "data"])')));
+    expectStopped(await sim.up(), { check: "volume-disk", message: "several" });
+  });
+
+  test("is not rolled back to an unchecked selector that finds another disk", async () => {
+    const { sim, w1 } = await withVolumes(whole);
+    editWithoutCheck(sim, userVolume("data", wholeDisk(byName("sdd"))));
+    declare(sim, whole, "crashKubelet", "needsReboot");
+    expectFailed(await sim.up(), ["not-rolled-back", { about: "may not find" }]);
+    expect(w1.volumes.filesIn("u-data")).toEqual(["photo"]);
+  });
+
+  describe("whose disk has gone, while a disk with an MBR matches its selector", () => {
+    async function withDeadDisk() {
+      const selector = "disk.serial == 'disk-sdc' || disk.serial == 'disk-sde'";
+      const { sim, w1 } = await withVolumes(userVolume("data", on(selector)));
+      w1.disks.remove("sdc");
+      w1.disks.add("sde", { holds: "mbr" });
+      return { sim, w1 };
+    }
+
+    test("keeps phoebe reboot from overwriting that disk", async () => {
+      const { sim } = await withDeadDisk();
+      expectStopped(await sim.reboot("w1"), ["refused", { check: "disk-data" }]);
+    });
+
+    test.each<[string, Patch[]]>([
+      ["its removal", []],
+      ["its new selector", [userVolume("data", on(bySerial("disk-sdd")))]],
+    ])("gets %s before an upgrade", async (_, patches) => {
+      const { sim, w1 } = await withDeadDisk();
+      declare(sim, ...patches);
+      sim.stack.node("w1").talosVersion = "v1.14.2";
+      await converge(sim);
+      expect(w1.disks.hasForeignFiles("sde")).toBe(true);
+    });
+  });
+
+  test("of machine.disks whose disk has gone gets no reboot, which would not end", async () => {
+    const { sim, w1 } = await withVolumes(legacyDisk("sdc"));
+    w1.disks.remove("sdc");
+    expectStopped(await sim.reboot("w1"), ["refused", { check: "volume-disk" }]);
   });
 
   test("takes another spelling of its selector without a reboot or a warning", async () => {
@@ -379,7 +456,7 @@ describe("STATE", () => {
     const sim = await newCluster([state(nodeId)]);
     editWithoutCheck(sim, state(nodeId, invalid));
     declare(sim, state(nodeId), "crashKubelet");
-    expectFailed(await sim.up(), ["not-rolled-back", { about: "may not open" }]);
+    expectFailed(await sim.up(), ["not-rolled-back", { about: "may not find" }]);
     expect(sim.machine("w1").active?.text).not.toContain("submit_from");
   });
 
@@ -482,6 +559,15 @@ describe("a failed volume", () => {
     const run = await sim.up();
     expectFailed(run, ["rolled-back", "it waits for the volume u-data"]);
     expect(run.seconds).toBeLessThan(120);
+  });
+
+  test("names the disk of the volume that it holds up, when it is removed", async () => {
+    const { sim, w1 } = await withVolumes(partition);
+    w1.disks.remove("sdc");
+    cutPower(sim);
+    const more = userVolume("more", on(byName("sdd")));
+    editWithoutCheck(sim, more);
+    expect(await previewText(sim)).toContain("formats /dev/sdd");
   });
 
   test("is not rolled back to the config with which it had failed", async () => {

@@ -21,7 +21,7 @@ const decide = (faults: Condition[], differences: Partial<FailedConfig> = {}) =>
     faults,
     wasApiDown: false,
     isOnlyControlPlaneNode: false,
-    mayLock: false,
+    mayNotBoot: false,
     ...differences,
   });
 
