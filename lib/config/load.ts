@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import pMap from "p-map";
 import { installsCni } from "../machine-config/addons.ts";
+import { type Literals, literalsOf } from "../machine-config/literals.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
@@ -51,6 +52,7 @@ import {
   privateValuesOf,
   readSecretsFile,
 } from "./secrets/bundle.ts";
+import { findPrivateFiles } from "./secrets/plaintext-files.ts";
 import { referencesInPatch, type SecretsByReference } from "./secrets/references.ts";
 import { plainSecretsIn, privateSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
@@ -74,6 +76,8 @@ export interface OpenedStack extends Stack {
   bundle: Bundle;
   /** The machine configs with secrets, by hostname. */
   secretConfigs: ReadonlyMap<string, string>;
+  /** What the user's files spell out of those configs, by hostname. A node may be absent. */
+  literals?: ReadonlyMap<string, Literals>;
   /** The secrets in the machine configs, for the output filters of other processes. */
   secretValues: readonly string[];
 }
@@ -246,10 +250,12 @@ export async function openStack(
 
   const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
   const secrets = [...privateValuesOf(bundle), ...referenced, ...findPrivateSecrets(root, patches)];
+  const secretConfigs = await fillConfigs(stack, bundle, values);
   return {
     ...stack,
     bundle,
-    secretConfigs: await fillConfigs(stack, bundle, values),
+    secretConfigs,
+    literals: findLiterals(root, stack, secretConfigs),
     secretValues: [...new Set(secrets)].filter(containsSecret),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
@@ -289,6 +295,27 @@ async function fillConfigs(
     return [node.hostname, await fillConfig({ platform, ...node }, rendered, bundle, values)];
   };
   return new Map(await pMap(nodes, fill, { concurrency: 2 }));
+}
+
+/**
+ * Returns the literals of each node's config, by hostname. A node that uses a patch which git
+ * ignores has none, because talosctl may respell that patch's values, and merges them with others.
+ */
+function findLiterals(
+  root: string,
+  { nodes, configs }: Stack,
+  secretConfigs: ReadonlyMap<string, string>,
+): Map<string, Literals> {
+  const files = nodes.flatMap(({ patches }) => patches.map(({ file }) => file));
+  const privateFiles = findPrivateFiles(root, [...new Set(files)]);
+  return new Map(
+    nodes
+      .filter(({ patches }) => !patches.some(({ file }) => privateFiles.includes(file)))
+      .map(({ hostname }) => [
+        hostname,
+        literalsOf(configs.get(hostname) ?? "", secretConfigs.get(hostname) ?? ""),
+      ]),
+  );
 }
 
 /** Warns of extensions and overlays that Image Factory does not list for a node's Talos version. */

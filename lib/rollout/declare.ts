@@ -129,6 +129,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     imageTraits: imageTraitsOf(node.platform ?? stack.platform, node.schematic.text),
     schematic: node.schematic.text,
     machineConfig,
+    literals: stack.literals?.get(node.hostname),
   };
 }
 

@@ -13,7 +13,7 @@ import { fromStored, type StoredFormat } from "../util/stored.ts";
 
 /** A rollout step's standard input. */
 export const requestFormat = {
-  version: 2,
+  version: 3,
   schema: z.object({
     kind: z.literal("rollout"),
     cluster: clusterRefSchema,
@@ -29,7 +29,7 @@ export const requestFormat = {
 export const settingsFormat = { version: 1, schema: runSettingsSchema };
 
 /** A rollout step's standard output. */
-export const resultFormat = { version: 1, schema: stepRecordSchema };
+export const resultFormat = { version: 2, schema: stepRecordSchema };
 
 /** A schematic step's standard output: the ID that Image Factory has answered. */
 export const schematicResultFormat = { version: 1, schema: z.object({ id: z.string() }) };

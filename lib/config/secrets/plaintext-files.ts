@@ -2,7 +2,7 @@
 import { existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
-import { findGitRoot, isInRepository, runGit } from "../../util/git.ts";
+import { findGitRoot, isInRepository, listFiles, runGit } from "../../util/git.ts";
 
 /** Why git might commit a file. `path` has no symbolic links. */
 type CommitRisk = { readonly path: string } & (
@@ -31,6 +31,27 @@ export function findCommitRisk(file: string): CommitRisk | undefined {
   // git's message includes the remedy, such as safe.directory in a dev container.
   const reason = stderr.trim().replace(/\s+/g, " ");
   return { path, type: "unknown", reason: reason || "git failed without a message" };
+}
+
+/** Whether a file's content stays out of git, or git cannot confirm the opposite. */
+export function isPrivateFile(file: string): boolean {
+  const risk = findCommitRisk(file);
+  return !risk || risk.type === "unknown";
+}
+
+/**
+ * Returns those of the files that exist and are private. It asks git only once about all the files
+ * that git tracks.
+ *
+ * @param files - Relative to `root`.
+ */
+export function findPrivateFiles(root: string, files: readonly string[]): string[] {
+  const gitRoot = realpathSync.native(findGitRoot(resolve(root)));
+  const tracked = new Set(listFiles(gitRoot).map((name) => join(gitRoot, name)));
+  return files.filter((file) => {
+    const path = resolve(root, file);
+    return existsSync(path) && !tracked.has(realpathSync.native(path)) && isPrivateFile(path);
+  });
 }
 
 /** Resolves the links in a path, and returns it with its innermost folder that exists. */

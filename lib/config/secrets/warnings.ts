@@ -8,7 +8,7 @@ import type { DeclaredSchematic } from "../machines/schematic.ts";
 import { seemsToContainSecret } from "./detection.ts";
 import { hasPlainSecret } from "./inline-manifests.ts";
 import { isPlaceholder } from "./placeholders.ts";
-import { findCommitRisk } from "./plaintext-files.ts";
+import { findCommitRisk, isPrivateFile } from "./plaintext-files.ts";
 import { embeddedReferencesIn, isReference, locationOf, secretName } from "./references.ts";
 
 /** Matches the keys whose value is a secret, whatever it looks like. */
@@ -36,9 +36,7 @@ export function privateSecretsIn(path: string, text: string): string[] {
   const values = scalarsIn(text)
     .filter(looksSecret)
     .map(({ value }) => value);
-  if (values.length === 0) return [];
-  const risk = findCommitRisk(path);
-  return !risk || risk.type === "unknown" ? values : [];
+  return values.length > 0 && isPrivateFile(path) ? values : [];
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {

@@ -4,6 +4,7 @@ import { diff } from "node:util";
 import { stringify } from "yaml";
 import type { SchematicChange, SchematicItem } from "../../config/machines/schematic-contents.ts";
 import { oneLine } from "../../util/lines.ts";
+import { parseJson } from "../../util/stored.ts";
 import { plainStyle, type Style } from "../../util/style.ts";
 import type { ShownChange } from "../model/plan.ts";
 
@@ -25,7 +26,8 @@ const effectNotes = {
 
 /**
  * Formats a config change as lines. A single value takes one line, such as
- * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff.
+ * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff,
+ * and a text of several lines as a diff of its lines.
  */
 export function formatChange(change: ShownChange, style = plainStyle): string[] {
   const { path, before, after, effect, newForm } = change;
@@ -36,9 +38,9 @@ export function formatChange(change: ShownChange, style = plainStyle): string[] 
   }
   const document = formatWholeDocument(change, style);
   if (document) return document;
-  const isListOrObject = (json = "") => json.startsWith("[") || json.startsWith("{");
-  if (isListOrObject(before) || isListOrObject(after))
-    return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after, style)];
+  // In a saved plan, the output filter may have replaced a number, which leaves no valid JSON.
+  const lines = linesToCompare([before, after].map((json) => json && (parseJson(json) ?? json)));
+  if (lines) return [`${path}:${effectNotes[effect]}`, ...formatDiff(lines, style)];
   const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
   const values = `${style.removed(excerpt(from, to))} → ${style.good(excerpt(to, from))}`;
   return [`${path}: ${values}${effectNotes[effect]}`];
@@ -62,7 +64,31 @@ function formatWholeDocument(
   ];
 }
 
-const yamlLinesOf = (value: unknown) => stringify(value, { lineWidth: 0 }).trimEnd().split("\n");
+const yamlLinesOf = (value: unknown) => splitSafely(stringify(value, { lineWidth: 0 }).trimEnd());
+
+/**
+ * Splits a text into lines, and escapes its control and formatting characters apart from tabs. The
+ * output filter would keep a color, with which a line could pass for phoebe's own.
+ */
+const splitSafely = (text: string) =>
+  text
+    .replace(
+      /(?![\n\t])[\p{Cc}\p{Cf}\u2028\u2029]/gu,
+      (character) => `\\u${character.codePointAt(0)?.toString(16).padStart(4, "0")}`,
+    )
+    .split("\n");
+
+/** Returns the lines of an old and a new value. Undefined if both are single values of one line. */
+function linesToCompare(values: readonly unknown[]): string[][] | undefined {
+  if (values.some((value) => typeof value === "object" && value !== null))
+    return values.map((value) => (value === undefined ? [] : yamlLinesOf(value)));
+  const texts = values.map((value) => (value === undefined ? undefined : String(value)));
+  if (!texts.some((text) => text?.includes("\n"))) return undefined;
+  // A final line break counts as an empty line only if nothing else differs.
+  const trimmed = texts.map((text) => text?.replace(/\n$/, ""));
+  const compared = trimmed[0] === trimmed[1] ? texts : trimmed;
+  return compared.map((text) => (text === undefined ? [] : splitSafely(text)));
+}
 
 /** Limits each list, because a worker can report any schematic, however long. */
 const maxSchematicItems = 20;
@@ -88,11 +114,10 @@ export function formatSchematicChange(
     : ["the same extensions and kernel arguments, listed differently"];
 }
 
-/** Formats a diff of two JSON values. Each run of omitted, unchanged lines becomes `…`. */
-function diffAsYaml(before: string | undefined, after: string | undefined, style: Style): string[] {
-  const linesOf = (json: string | undefined) => (json ? yamlLinesOf(JSON.parse(json)) : []);
+/** Formats a diff of two lists of lines. Each run of omitted, unchanged lines becomes `…`. */
+function formatDiff([before = [], after = []]: readonly string[][], style: Style): string[] {
   // The operation is -1 for an added line, 1 for a removed line, and 0 for an unchanged line.
-  const entries = diff(linesOf(before), linesOf(after));
+  const entries = diff(before, after);
   const isChanged = entries.map(([operation]) => operation !== 0);
   if (!isChanged.includes(true)) return ["  only redacted values change"];
 

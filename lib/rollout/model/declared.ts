@@ -55,6 +55,8 @@ export const nodeSpecSchema = nodeImageSchema.extend({
   schematic: z.string(),
   /** YAML, with secrets. */
   machineConfig: z.string(),
+  /** What the user's files spell out of `machineConfig`, and so a plan may show (`Literals`). */
+  literals: z.record(z.string(), z.array(z.number()).readonly()).optional(),
 });
 /** A node's complete declaration. It holds secrets. */
 export type NodeSpec = Readonly<z.infer<typeof nodeSpecSchema>>;

@@ -1,20 +1,24 @@
 /**
  * Formats config changes for display, hiding the secrets that the output filter does not know. A
  * config that is read from a node may hold secrets that the stack has never seen, so its values are
- * hidden unless they are known to be safe. A patch may hold a literal password, which is recognized
- * by its path or its form.
+ * hidden unless the user's files had them, or they are known to be harmless. A patch may hold a
+ * literal password, which is recognized by its path or its form.
  */
 
 import { withoutExcerpts } from "../../clients/talos/errors.ts";
+import { seemsToContainSecret } from "../../config/secrets/detection.ts";
+import { fileField } from "../../config/secrets/references.ts";
+import { findSecretLines } from "../../config/secrets/secret-lines.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { changesAcrossForms } from "../../machine-config/form-changes.ts";
 import { isForInstallation } from "../../machine-config/impact.ts";
+import { type KnownTexts, knownTextsIn, type Literals } from "../../machine-config/literals.ts";
 import { factAbout, isWithin, pathOf, splitPath } from "../../machine-config/lookup.ts";
 import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import type { Difference } from "../../util/diff.ts";
 import { oneLine } from "../../util/lines.ts";
-import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
+import { containsSecret, redact, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
 import type { Declared } from "./declared.ts";
 import type { Action, ShownChange } from "./plan.ts";
@@ -47,15 +51,33 @@ const harmlessText = anyOf([
 /** A shorter text may be a part of a secret, or of a message, by mere chance. */
 const minSecretLength = 6;
 
-/** Describes an edit for a plan: first the settings that change their form, and then the values. */
-export function showEdit(active: string, target: string): ShownChange[] {
+/** A longer text stays hidden, because the memory for a diff grows with the square of its lines. */
+const maxShownLines = 500;
+
+/** Stands for a hidden text that the old value lacks. */
+const newSecret = "(redacted, new)";
+
+/**
+ * Describes an edit for a plan: first the settings that change their form, and then the values.
+ *
+ * @param literals - What the user's files spelled out in the last run, and what they spell out now.
+ */
+export function showEdit(
+  active: string,
+  target: string,
+  literals: { readonly before?: Literals; readonly after?: Literals } = {},
+): ShownChange[] {
   const { formChanges, changes } = changesAcrossForms(active, target);
   const shownForms = formChanges.map(({ setting, from, to }) => {
     const path = pathOf(setting, to);
     const effect = effectOf({ path: splitPath(path), before: undefined, after: undefined });
     return { path, effect, newForm: { setting, oldPath: pathOf(setting, from) } };
   });
-  return [...shownForms, ...showChanges(changes)];
+  const known = {
+    before: knownTextsIn(active, literals.before),
+    after: knownTextsIn(target, literals.after),
+  };
+  return [...shownForms, ...showChanges(changes, known)];
 }
 
 /** For each setting that changes its form in an action, adds the patch that causes the change. */
@@ -69,39 +91,153 @@ export function withFormCauses(action: Action, { findFormCause }: Declared): Act
   return { ...action, changes };
 }
 
+/** The texts of the old and the new config whose origin is known. */
+interface Known {
+  readonly before: KnownTexts;
+  readonly after: KnownTexts;
+}
+
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
-export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
-  const canShowNewValue = (text: string, path: string) => {
-    // The name of an encryption key is no secret, although its path suggests one.
-    const isAtSecretPath =
-      secretPath.test(path) && !isWithin(path.split("."), "encryptionKeyNames");
-    return !isAtSecretPath && !secretText.test(text) && !containsSecret(text);
+export function showChanges(
+  changes: readonly SettingChange[],
+  known: Known = { before: new Map(), after: new Map() },
+): ShownChange[] {
+  return changes.map((change) => ({
+    path: showPath(change),
+    ...showValues(change, known),
+    effect: effectOf(change),
+    ...(keepsInstallerSource(change) && { keepsSource: true as const }),
+  }));
+}
+
+/** A line of a text, or several lines in a row that are all hidden. */
+interface Part {
+  readonly text: string;
+  readonly isShown: boolean;
+}
+
+/** Returns a change's values as JSON. */
+function showValues({ path: keys, before, after }: SettingChange, known: Known) {
+  const path = keys.join(".");
+  const newParts = (text: string, at: string) => splitNewText(text, at, known.after.get(text));
+  const oldParts = oldTextSplitter({ path: keys, before, after }, known);
+
+  // Mark new secrets in a list or among a text's lines. Otherwise a replaced secret would look like
+  // an unchanged line.
+  const formerParts = new Set(partsIn(before, path, oldParts).map(({ text }) => text));
+  const formerTexts = stringsIn(before);
+  const showNewText = (text: string, at: string) => {
+    const parts = newParts(text, at);
+    const isDiff = before !== undefined && (typeof after === "object" || parts.length > 1);
+    const isNew = (part: string) => !formerTexts.includes(text) && !formerParts.has(part);
+    return joinParts(parts, (part) => (isDiff && isNew(part) ? newSecret : redacted));
   };
+  const showOldText = (text: string, at: string) => joinParts(oldParts(text, at), () => redacted);
+  return {
+    before: JSON.stringify(mapTexts(before, path, showOldText)),
+    after: JSON.stringify(mapTexts(after, path, showNewText)),
+  };
+}
 
-  return changes.map((change) => {
-    const path = change.path.join(".");
-    const declaredTexts = stringsIn(change.after);
-    // A value that is replaced by a secret was probably a secret too.
-    const holdsSecret = declaredTexts.some(containsSecret);
-    const isKnownSafe = (text: string, at: string) =>
-      declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at));
-    const canShowOldValue = (text: string, at: string) =>
-      canShowNewValue(text, at) && isKnownSafe(text, at);
+/**
+ * Divides a declared text into what is shown and what is hidden.
+ *
+ * @param filledLines - Undefined if it is unknown whether the user's files spell the text out.
+ */
+function splitNewText(text: string, path: string, filledLines?: readonly number[]): Part[] {
+  if (!hasLines(text, path)) return [{ text, isShown: canShowValue(text, path) }];
+  if (!filledLines) return [{ text, isShown: false }];
+  const looksHarmless = harmlessLineTest(text);
+  return splitLines(text, (line, at) => !filledLines.includes(at) && looksHarmless(line, at));
+}
 
-    // Mark new secrets in a list. Otherwise a replaced secret would look like an unchanged line.
-    const isEditedList = typeof change.after === "object" && change.before !== undefined;
-    const oldTexts = stringsIn(change.before);
-    const hideNewValue = (text: string) =>
-      isEditedList && !oldTexts.includes(text) ? "(redacted, new)" : redacted;
+/** Returns a function that divides a change's old texts into what is shown and what is hidden. */
+function oldTextSplitter({ path: keys, before, after }: SettingChange, known: Known) {
+  const [oldTexts, newTexts] = [stringsIn(before), stringsIn(after)];
+  const oldLines = new Set(oldTexts.flatMap(linesOf));
+  const newLines = new Set(newTexts.flatMap(linesOf));
+  const newParts = (text: string, at: string) => splitNewText(text, at, known.after.get(text));
+  const editedParts = partsIn(after, keys.join("."), (text, at) =>
+    oldTexts.includes(text) ? [] : newParts(text, at),
+  );
+  const shownLines = new Set(editedParts.flatMap(({ text, isShown }) => (isShown ? text : [])));
 
-    return {
-      path: showPath(change),
-      before: JSON.stringify(mask(change.before, path, canShowOldValue)),
-      after: JSON.stringify(mask(change.after, path, canShowNewValue, hideNewValue)),
-      effect: effectOf(change),
-      ...(keepsInstallerSource(change) && { keepsSource: true as const }),
-    };
+  // A value that is replaced by a secret was probably a secret too.
+  const holdsSecret = newTexts.some(containsSecret);
+  const gainsSecret = newTexts.some((text) => {
+    const filledLines = known.after.get(text);
+    const isLiteral = (at: number) => filledLines !== undefined && !filledLines.includes(at);
+    const isSecret = (line: string, at: number) => !isLiteral(at) || containsSecret(line);
+    return linesOf(text).some((line, at) => !oldLines.has(line) && isSecret(line, at));
   });
+
+  return (text: string, path: string): Part[] => {
+    if (newTexts.includes(text)) return newParts(text, path);
+    const filledLines = known.before.get(text);
+    const showsLiterals = filledLines !== undefined && !gainsSecret;
+    if (!hasLines(text, path)) {
+      const isLiteral = showsLiterals && filledLines.length === 0 && !seemsToContainSecret(text);
+      const isKnownSafe = isLiteral || (!holdsSecret && isPublic(text, path));
+      return [{ text, isShown: isKnownSafe && canShowValue(text, path) }];
+    }
+    // A line that the plan prints anyway, as a part of the new text, is shown as unchanged.
+    const looksHarmless = showsLiterals ? harmlessLineTest(text) : () => false;
+    return splitLines(
+      text,
+      (line, at) =>
+        !filledLines?.includes(at) &&
+        (shownLines.has(line) || (!newLines.has(line) && looksHarmless(line, at))),
+    );
+  };
+}
+
+/** Whether a value that is shown as a whole looks harmless. */
+function canShowValue(text: string, path: string): boolean {
+  // The name of an encryption key is no secret, although its path suggests one.
+  const isAtSecretPath = secretPath.test(path) && !isWithin(path.split("."), "encryptionKeyNames");
+  return !isAtSecretPath && !secretText.test(text) && !containsSecret(text);
+}
+
+const linesOf = (text: string) => text.split("\n");
+
+/** Whether a text is shown line by line: a file, a manifest, or any other text of several lines. */
+const hasLines = (text: string, path: string) =>
+  (fileField.test(path) || text.includes("\n")) &&
+  !secretPath.test(path.replace(fileField, "")) &&
+  !factAbout(path.split("."), "secret") &&
+  linesOf(text).length <= maxShownLines;
+
+/** Returns a test of whether a line of a text neither is a known secret nor looks like a secret. */
+function harmlessLineTest(text: string) {
+  const suspects = findSecretLines(text);
+  // The filter gets the whole text, because a secret may span several lines.
+  const unfiltered = new Set(linesOf(redact(text)));
+  return (line: string, index: number) => !suspects.has(index) && unfiltered.has(line);
+}
+
+/** Splits a text into its lines. Hidden lines are joined, so that their number stays hidden too. */
+function splitLines(text: string, isShown: (line: string, index: number) => boolean): Part[] {
+  const parts: Part[] = [];
+  for (const [index, line] of linesOf(text).entries()) {
+    const part = { text: line, isShown: isShown(line, index) };
+    const hidden = !part.isShown && parts.at(-1)?.isShown === false ? parts.pop() : undefined;
+    parts.push(hidden ? { ...hidden, text: `${hidden.text}\n${line}` } : part);
+  }
+  const showsAnything = parts.some((part) => part.isShown && part.text.trim() !== "");
+  return showsAnything ? parts : [{ text, isShown: false }];
+}
+
+const joinParts = (parts: readonly Part[], hide: (text: string) => string) =>
+  parts.map(({ text, isShown }) => (isShown ? text : hide(text))).join("\n");
+
+/** Lists the parts of all the texts in a value. */
+function partsIn(value: unknown, path: string, split: (text: string, path: string) => Part[]) {
+  const parts: Part[] = [];
+  mapTexts(value, path, (text, at) => {
+    parts.push(...split(text, at));
+    return text;
+  });
+  return parts;
 }
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -162,13 +298,14 @@ export const hideOldValues = (action: Action): Action =>
 /** Matches a document's `apiVersion` and `kind`. They are safe: Talos accepts only known values. */
 const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;
 
-/** Keeps only the old strings that the new value has too, apart from an image's version. */
+/** Keeps only the old texts whose lines the new value has too, apart from an image's version. */
 function hideOldValue(change: ShownChange): ShownChange {
   if (change.before === undefined) return change;
   const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
-  const declared = stringsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
+  const declared = stringsIn(JSON.parse(change.after ?? "null")).flatMap(linesOf);
+  const safeLines = new Set([redacted, ...declared.map(withoutVersion)]);
   const isSafe = (text: string, path: string) =>
-    documentType.test(path) || declared.includes(withoutVersion(text));
+    documentType.test(path) || linesOf(text).every((line) => safeLines.has(withoutVersion(line)));
   const before = mask(JSON.parse(change.before), change.path, isSafe);
   return { ...change, before: JSON.stringify(before) };
 }
@@ -177,24 +314,27 @@ const isPublic = (text: string, path: string) =>
   harmlessText.test(text) || factAbout(path.split("."), "public") || anywhere.public.test(path);
 
 /**
- * Copies a value, with `hide(text)` in place of each string that is not safe. A number is redacted
+ * Copies a value, with `show(text)` in place of each string that is not empty. A number is redacted
  * if its path suggests a secret.
  */
-function mask(
+function mapTexts(
   value: unknown,
   path: string,
-  isSafe: (text: string, path: string) => boolean,
-  hide = (_text: string): string => redacted,
+  show: (text: string, path: string) => string,
 ): unknown {
-  if (Array.isArray(value)) return value.map((item) => mask(item, path, isSafe, hide));
+  if (Array.isArray(value)) return value.map((item) => mapTexts(item, path, show));
   if (isMapping(value)) {
     return Object.fromEntries(
-      Object.entries(value).map(([key, item]) => [key, mask(item, `${path}.${key}`, isSafe, hide)]),
+      Object.entries(value).map(([key, item]) => [key, mapTexts(item, `${path}.${key}`, show)]),
     );
   }
-  if (typeof value === "string") return value === "" || isSafe(value, path) ? value : hide(value);
+  if (typeof value === "string") return value && show(value, path);
   return typeof value === "number" && secretPath.test(path) ? redacted : value;
 }
+
+/** Like `mapTexts`, but redacts each string that is not safe. */
+const mask = (value: unknown, path: string, isSafe: (text: string, path: string) => boolean) =>
+  mapTexts(value, path, (text, at) => (isSafe(text, at) ? text : redacted));
 
 /** Whether an installer image changes only in its last part, which is `<schematic>:<version>`. */
 function keepsInstallerSource(change: SettingChange): boolean {

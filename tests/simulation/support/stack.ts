@@ -2,6 +2,7 @@
 
 import type { HealthCheck } from "../../../lib/config/health-checks.ts";
 import type { Pin } from "../../../lib/config/pin.ts";
+import { literalsOf } from "../../../lib/machine-config/literals.ts";
 import { nodeNameIn } from "../../../lib/machine-config/node-name.ts";
 import type { Role } from "../../../lib/machine-config/parse.ts";
 import {
@@ -11,8 +12,9 @@ import {
   refOf,
   sortByHostname,
 } from "../../../lib/rollout/model/declared.ts";
+import { memoize } from "../../../lib/util/memoize.ts";
 import { installerOf } from "../model/machine.ts";
-import { baseConfig, type Patch, patchConfig } from "../model/machine-config.ts";
+import { baseConfig, declaredSecrets, type Patch, patchConfig } from "../model/machine-config.ts";
 import type { SimulatedRelease } from "../model/releases.ts";
 import { schematicTextOf } from "../model/schematics.ts";
 
@@ -31,6 +33,8 @@ export interface StackNode {
   generation: number;
   eraseData?: string[];
   patches: Patch[];
+  /** Whether git ignores one of the patches. */
+  hasIgnoredPatch?: boolean;
 }
 
 /** A schematic ID that differs from the initial one. */
@@ -54,6 +58,8 @@ export class Stack {
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
+  /** The texts in the patches that stand for the value of a secret reference. */
+  references: readonly string[] = declaredSecrets;
   releases: SimulatedRelease[] = [];
   localApiClients: Declared["localApiClients"] = [];
   cilium: Declared["cilium"];
@@ -150,11 +156,25 @@ export class Stack {
       schematic: schematicTextOf(schematicId),
       imageTraits: ["platform metal"],
       machineConfig,
+      literals: this.node(hostname).hasIgnoredPatch
+        ? undefined
+        : literalsWith(this.references)(machineConfig),
       kexec: this.node(hostname).kexec ?? false,
       installDisk: "/dev/sda",
     };
   }
 }
+
+/** Returns the literals of a config in which these texts have come from references. */
+const literalsWith = memoize((references: readonly string[]) =>
+  memoize((config: string) => {
+    const rendered = references.reduce(
+      (text, value) => text.replaceAll(JSON.stringify(value).slice(1, -1), "{{ op://v/i/f }}"),
+      config,
+    );
+    return literalsOf(rendered, config);
+  }),
+);
 
 /** The names that allow going back from these versions. */
 export const downgradesFrom = (versions: readonly string[]) =>
