@@ -2,9 +2,12 @@
  * A preview's plan matches what then happens to the machines. The cluster, which has the newest
  * config format, then goes through bad edits.
  */
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { configDocument } from "./fixtures.ts";
-import { Lab, nodes, step } from "./lab.ts";
+import { Lab, nodes, root, step } from "./lab.ts";
+import { git } from "./repository.ts";
+import { showOldValues } from "./scenarios/old-values.ts";
 import { makeBadEdits } from "./scenarios/safe-config.ts";
 import { readUnreadableData } from "./scenarios/stored-data.ts";
 
@@ -46,6 +49,8 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
     nodes: [c1, w1],
     talosContract: "v1.14",
   });
+  // This repository ignores the lab's files, and a plan hides the texts of ignored patches.
+  await git(join(root, lab.path("patches")), "init", "--quiet");
   const workerPatch = "patches/worker/environment.yaml";
 
   await step("new machines", () =>
@@ -64,6 +69,7 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
   });
 
   await lab.writeCredentials();
+  await showOldValues(lab);
   await readUnreadableData(lab, "plan-w1");
   await makeBadEdits(lab);
 });
