@@ -329,7 +329,7 @@ export async function checkSchematics(root: string, stack: Stack): Promise<strin
 }
 
 const findPrivateSecrets = (root: string, patches: ReadonlyMap<string, readonly Patch[]>) =>
-  searchPatches(patches, (file, text) => privateSecretsIn(resolve(root, file), text));
+  searchPatches(patches, (file, text) => privateSecretsIn(root, file, text));
 
 /** Runs a search once per patch file, however many nodes use the file. */
 function searchPatches<T>(

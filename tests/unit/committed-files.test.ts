@@ -83,12 +83,11 @@ test("git runs no command from a committed config", () => {
   const folder = commitBareRepository(
     "[core]\nrepositoryformatversion = 0\nworktree = .\nfsmonitor = touch ran",
   );
-  privateSecretsIn(join(folder, "a.yaml"), "password: hunter2");
+  privateSecretsIn(folder, "a.yaml", "password: hunter2");
   expect(() => listFiles(folder)).toThrow("bare repository");
   expect(existsSync(join(folder, "ran"))).toBe(false);
 });
 
 test("a committed repository cannot hide a patch's values", () => {
-  const patch = join(commitBareRepository(""), "a.yaml");
-  expect(privateSecretsIn(patch, "password: hunter2")).toEqual([]);
+  expect(privateSecretsIn(commitBareRepository(""), "a.yaml", "password: hunter2")).toEqual([]);
 });

@@ -2,7 +2,7 @@
 import { existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
-import { findGitRoot, isInRepository, listFiles, runGit } from "../../util/git.ts";
+import { findGitRoot, isIgnored, isInRepository, listFiles, runGit } from "../../util/git.ts";
 
 /** Why git might commit a file. `path` has no symbolic links. */
 type CommitRisk = { readonly path: string } & (
@@ -33,10 +33,16 @@ export function findCommitRisk(file: string): CommitRisk | undefined {
   return { path, type: "unknown", reason: reason || "git failed without a message" };
 }
 
-/** Whether a file's content stays out of git, or git cannot confirm the opposite. */
-export function isPrivateFile(file: string): boolean {
-  const risk = findCommitRisk(file);
-  return !risk || risk.type === "unknown";
+/**
+ * Whether a file's content stays out of the project's repository, or git cannot tell.
+ *
+ * @param file - Relative to `root`.
+ */
+export function isPrivateFile(root: string, file: string): boolean {
+  const risk = findCommitRisk(resolve(root, file));
+  if (!risk || risk.type === "unknown") return true;
+  // An ignored folder may be the clone of another repository, which tracks the file.
+  return isIgnored(findGitRoot(resolve(root)), risk.path);
 }
 
 /**
@@ -50,7 +56,7 @@ export function findPrivateFiles(root: string, files: readonly string[]): string
   const tracked = new Set(listFiles(gitRoot).map((name) => join(gitRoot, name)));
   return files.filter((file) => {
     const path = resolve(root, file);
-    return existsSync(path) && !tracked.has(realpathSync.native(path)) && isPrivateFile(path);
+    return existsSync(path) && !tracked.has(realpathSync.native(path)) && isPrivateFile(root, file);
   });
 }
 

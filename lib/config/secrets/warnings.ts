@@ -32,11 +32,11 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
  * are not hidden, or a pull request could use them to hide its edits from the preview. A new patch
  * counts as tracked, or `git add` would change the inputs of Pulumi's resources.
  */
-export function privateSecretsIn(path: string, text: string): string[] {
+export function privateSecretsIn(root: string, file: string, text: string): string[] {
   const values = scalarsIn(text)
     .filter(looksSecret)
     .map(({ value }) => value);
-  return values.length > 0 && isPrivateFile(path) ? values : [];
+  return values.length > 0 && isPrivateFile(root, file) ? values : [];
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {

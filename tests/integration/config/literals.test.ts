@@ -83,6 +83,18 @@ test.each([
   expect(await showAll(root, "w1")).not.toContain("hunter");
 });
 
+test("a patch in an ignored folder that is a repository of its own counts as ignored", async () => {
+  const content = "a = hunter\npassword = hunter2\n";
+  const root = repository({
+    "patches/.gitignore": "worker/\n",
+    [patch]: stringify(withFile(content)),
+  });
+  git(join(root, "patches/worker"), "init", "--quiet");
+  git(join(root, "patches/worker"), "add", ".");
+  expect(await showAll(root, "w1")).not.toContain("hunter");
+  expect((await open(root)).secretValues).toContain(content.trim());
+});
+
 test("git add does not change the literals, which are inputs of Pulumi's resources", async () => {
   const root = repository({ [patch]: stringify(withFile("a = 1\n")) });
   const { literals } = await open(root);
