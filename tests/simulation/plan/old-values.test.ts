@@ -209,6 +209,15 @@ describe.each([
     await expectHidden(sim);
   });
 
+  test("if git has come to ignore its patch, from which it is then removed", async () => {
+    const sim = await applied(setting("first"));
+    sim.stack.node("w1").hasIgnoredPatch = true;
+    edit(sim);
+    const text = await previewText(sim);
+    expect(text).toContain("(redacted)");
+    expect(text).not.toMatch(/note.*first/);
+  });
+
   test("if an older version has written the state", async () => {
     const sim = await applied(setting("first"));
     storeAsOlderVersion(sim);
