@@ -24,6 +24,8 @@ const harmlessWords = [
   /^(\[\S+\]|<[\w/:-]+>|"?[\w./-]+"?:[[{]?|#!\/[\w/]+)$/,
   /^(do|done|then|else|fi|esac|EOF)$/,
   /^[\w.-]+=[^=]/,
+  // A udev rule, and a path in a list.
+  /^[A-Z]+=="\w|^"\/[\w./-]+",?$/,
 ];
 
 const looksSecret = (line: string) =>

@@ -38,7 +38,7 @@ const secretPath = anyOf(
 
 /** Values that look secret: multi-line text, base64, and URLs or arguments with credentials. */
 const secretText =
-  /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
+  /\n|[\w+/]{40,}=(?!true|false)|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
 
 const looksSecret = (text: string, path: string) => secretPath.test(path) || secretText.test(text);
 
@@ -155,7 +155,7 @@ function splitNewText(text: string, path: string, filledLines?: readonly number[
 function oldTextSplitter({ path: keys, before, after }: SettingChange, known: Known) {
   const [oldTexts, newTexts] = [stringsIn(before), stringsIn(after)];
   const oldLines = new Set(oldTexts.flatMap(linesOf));
-  const newLines = new Set(newTexts.flatMap(linesOf));
+  const editedLines = new Set(newTexts.filter((text) => !oldTexts.includes(text)).flatMap(linesOf));
   const newParts = (text: string, at: string) => splitNewText(text, at, known.after.get(text));
   const editedParts = partsIn(after, keys.join("."), (text, at) =>
     oldTexts.includes(text) ? [] : newParts(text, at),
@@ -186,7 +186,7 @@ function oldTextSplitter({ path: keys, before, after }: SettingChange, known: Kn
       text,
       (line, at) =>
         !filledLines?.includes(at) &&
-        (shownLines.has(line) || (!newLines.has(line) && looksHarmless(line, at))),
+        (shownLines.has(line) || (!editedLines.has(line) && looksHarmless(line, at))),
     );
   };
 }

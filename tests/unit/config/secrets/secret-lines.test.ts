@@ -58,6 +58,8 @@ test.each([
   "[plugins]\n  [plugins.a.runtimes.runc.options]\n    SystemdCgroup = true",
   "[ NFSMount_Global_Options ]\nnfsvers=4.2\nhard=True",
   'SUBSYSTEM=="drm", KERNEL=="renderD*", GROUP="44", MODE="0660"',
+  'SUBSYSTEM=="tty",ATTRS{idVendor}=="10c4",SYMLINK+="zigbee"',
+  'cdi_spec_dirs = [\n  "/var/cdi/static",\n  "/var/cdi/dynamic"\n]',
   "#!/bin/sh\nif true\nthen\n  exit 0\nfi",
   '{\n  "plugins": [\n    { "type": "bridge" }\n  ]\n}',
   `spec:\n  automountServiceAccountToken: false\n  image: a@sha256:${"0a".repeat(32)}`,

@@ -103,6 +103,14 @@ describe("a text of several lines", () => {
     expect(JSON.parse(after)[1]).toEqual({ content: "(redacted, new)" });
   });
 
+  test.each([
+    ["a literal file", "a = 1\nc = 1\n"],
+    ["a secret file", "«a = 1\nc = 1\n»"],
+  ])("shows the removed lines that %s in the same list has too", (_, kept) => {
+    const [{ before = "" } = {}] = changesOf(files(kept, "a = 1\nb = 1\n"), files(kept));
+    expect(JSON.parse(before)[1]).toEqual({ content: "a = 1\nb = 1\n" });
+  });
+
   test("does not reveal which lines it shares with a file that was added by hand", () => {
     const declared = files("a = 1\n");
     const [{ before = "" } = {}] = changesOf(declared, declared, files("a = 1\n", "a = 1\nb = 1"));
@@ -170,6 +178,13 @@ describe("a text of several lines", () => {
 });
 
 describe("an old text of one line", () => {
+  test("is shown if it has a feature gate whose name is as long as a key", () => {
+    const gate = "StructuredAuthenticationConfigurationEgressSelector";
+    expect(show(flag(`${gate}=true`), flag(`${gate}=false`)).join()).toContain(
+      `"${gate}=true" → "${gate}=false"`,
+    );
+  });
+
   test("is hidden if it came from a reference, however plain its value", () => {
     expect(show(flag("«admin»"), flag("root")).join()).toContain('(redacted) → "root"');
   });
