@@ -38,8 +38,9 @@ function textsIn(config: string, otherConfig = config): ConfigText[] {
       walk(item, valueAt(other, key), [...place, key]),
     );
   };
-  const others = rawDocumentsIn(otherConfig);
-  return [...rawDocumentsIn(config)].flatMap(([id, each]) => walk(each, others.get(id), [id]));
+  // Documents are paired by their position, because a document's name may be a reference.
+  const others = [...rawDocumentsIn(otherConfig).values()];
+  return [...rawDocumentsIn(config)].flatMap(([id, each], at) => walk(each, others[at], [id]));
 }
 
 /**

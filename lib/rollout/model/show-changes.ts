@@ -145,7 +145,8 @@ function showValues({ path: keys, before, after }: SettingChange, known: Known) 
  * @param filledLines - Undefined if it is unknown whether the user's files spell the text out.
  */
 function splitNewText(text: string, path: string, filledLines?: readonly number[]): Part[] {
-  if (!hasLines(text, path)) return [{ text, isShown: canShowValue(text, path) }];
+  if (!hasLines(text, path))
+    return [{ text, isShown: !filledLines?.length && canShowValue(text, path) }];
   if (!filledLines) return [{ text, isShown: false }];
   const looksHarmless = harmlessLineTest(text);
   return splitLines(text, (line, at) => !filledLines.includes(at) && looksHarmless(line, at));
@@ -176,9 +177,9 @@ function oldTextSplitter({ path: keys, before, after }: SettingChange, known: Kn
     const filledLines = known.before.get(text);
     const showsLiterals = filledLines !== undefined && !gainsSecret;
     if (!hasLines(text, path)) {
-      const isLiteral = showsLiterals && filledLines.length === 0 && !seemsToContainSecret(text);
+      const isLiteral = showsLiterals && !seemsToContainSecret(text);
       const isKnownSafe = isLiteral || (!holdsSecret && isPublic(text, path));
-      return [{ text, isShown: isKnownSafe && canShowValue(text, path) }];
+      return [{ text, isShown: !filledLines?.length && isKnownSafe && canShowValue(text, path) }];
     }
     // A line that the plan prints anyway, as a part of the new text, is shown as unchanged.
     const looksHarmless = showsLiterals ? harmlessLineTest(text) : () => false;

@@ -203,6 +203,20 @@ describe("an old text of one line", () => {
   });
 });
 
+test("a value of one line is hidden if a YAML alias has put an embedded reference into it", () => {
+  const label = { nodeLabels: { note: "a-«admin»-b" } };
+  expect([...show({}, label), ...show(label, {})]).toEqual([
+    "machine.nodeLabels.note: (unset) → (redacted)",
+    "machine.nodeLabels.note: (redacted) → (unset)",
+  ]);
+});
+
+test("a document whose name is a reference keeps its other literals", () => {
+  const named = (name: string) => JSON.stringify({ kind: "A", name, note: "plain" });
+  const after = literalsOf(named("op://v/i/f"), named("admin"));
+  expect(showEdit("", named("admin"), { after })).toMatchObject([{ after: named("(redacted)") }]);
+});
+
 test("the digests of literals are those that Pulumi's state has", () => {
   const { machineConfig, literals } = readFixture("request", 3).samples.apply.input.node;
   expect(literalsOf(machineConfig, machineConfig)).toEqual(literals);
