@@ -278,6 +278,7 @@ async function playRound(sim: Simulation, before: Wishes[], round: Round, tally:
   const respelled = withEdits(before, [{ type: "respell", node: "all" }]);
   const assertSameVolumes = watchVolumes(sim);
   const swapping = round.swap === undefined ? undefined : machines[round.swap % machines.length];
+  const { talosVersion } = sim.stack;
   const hasSwapped = prepareRound(sim, round, swapping);
 
   declare(sim, edited);
@@ -297,6 +298,8 @@ async function playRound(sim: Simulation, before: Wishes[], round: Round, tally:
     sim.powerCycle(swapping.hostname);
     sim.wait(300);
   }
+  // An upgrade boots with the active config, so the refusal asks for the KMS's new address first.
+  if (round.movesKms && run.outcome === "refused") sim.stack.talosVersion = talosVersion;
   const wishes = hasSwapped() && !usesNames ? respelled : before;
   declare(sim, wishes);
   const { outcome, error } = await sim.up();
