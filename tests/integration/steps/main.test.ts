@@ -63,7 +63,7 @@ describe("a step of the rollout", () => {
   test("prints only its JSON result on standard output", async () => {
     const request = requestFor({ kind: "preflight" });
     const { finish } = start(request, { env: { RUN: '{"runId":"a"}' } });
-    expect(await finish()).toMatchObject({ code: 0, stdout: '{"format":1,"runId":"a"}\n' });
+    expect(await finish()).toMatchObject({ code: 0, stdout: '{"format":2,"runId":"a"}\n' });
   });
 
   test.each([
