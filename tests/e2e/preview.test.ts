@@ -2,11 +2,12 @@
  * A preview's plan matches what then happens to the machines. The cluster, which has the newest
  * config format, then goes through bad edits.
  */
+import { renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { configDocument } from "./fixtures.ts";
-import { Lab, nodes, root, step } from "./lab.ts";
-import { git } from "./repository.ts";
+import { Lab, nodes, step } from "./lab.ts";
+import { copyRepository } from "./repository.ts";
 import { showOldValues } from "./scenarios/old-values.ts";
 import { makeBadEdits } from "./scenarios/safe-config.ts";
 import { readUnreadableData } from "./scenarios/stored-data.ts";
@@ -44,13 +45,17 @@ async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void>
 }
 
 test("a preview predicts every boot, and a bad edit does no harm", async () => {
-  const lab = await Lab.start("preview", {
+  const project = await copyRepository();
+  const settings = {
     endpoint: "https://10.140.0.11:6443",
     nodes: [c1, w1],
     talosContract: "v1.14",
-  });
-  // This repository ignores the lab's files, and a plan hides the texts of ignored patches.
-  await git(join(root, lab.path("patches")), "init", "--quiet");
+  };
+  const lab = await Lab.start("preview", settings, { project });
+  // git ignores the lab's folder, and a plan hides the texts of ignored patches.
+  const [link, patches] = [join(project, lab.path("patches")), join(project, "lab-patches")];
+  renameSync(link, patches);
+  symlinkSync(patches, link);
   const workerPatch = "patches/worker/environment.yaml";
 
   await step("new machines", () =>
