@@ -579,6 +579,24 @@ describe("a failed volume", () => {
     expectFailed(run, ["not-rolled-back", { about: "failing with its previous config too" }]);
   });
 
+  test("whose keys went with the system disk is replaced by the guide's steps", async () => {
+    const keys = encrypted([{ ...key.tpm(0), lockToState: true }]);
+    const locked = userVolume("data", on(byName("sdc")), keys);
+    const { sim, w1 } = await withVolumes(locked);
+    sim.wipe("w1");
+    sim.wait(120);
+    sim.stack.node("w1").generation = 2;
+    expectFailed(await sim.up(), ["verification-failed", /u-data does not work: error opening/]);
+
+    declare(sim);
+    await converge(sim);
+    expect((await sim.reboot("w1")).outcome).toBe("succeeded");
+    w1.disks.drop("u-data");
+    declare(sim, locked);
+    await converge(sim);
+    expect(w1.volumes.hasFailure).toBe(false);
+  });
+
   test("that is on another disk after a reboot fails its node, and returns by its serial", async () => {
     const { sim, w1 } = await withVolumes(whole);
     w1.disks.swapAtNextBoot("sdc", "sdd");
