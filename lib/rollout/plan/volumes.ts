@@ -44,9 +44,8 @@ export function formatsOnInstall(node: NodeSpec, disks: InstallDisks | undefined
 }
 
 /**
- * Selects the edited volumes that only a boot sets up anew. Once Talos has chosen a device for a
- * volume, it keeps to that device. And while a volume has failed, pods start with the empty
- * directory in its place.
+ * Selects the edited volumes that need a reboot. Talos does not change a volume's device until the
+ * next boot. Also, pods that started while a volume had failed keep using an empty directory.
  */
 const selectNeedingReboot = (node: NodeSpec, machine: ConfiguredNode) =>
   editedPlacementsOn(node, machine).filter(

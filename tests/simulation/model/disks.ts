@@ -172,7 +172,7 @@ export class Disks {
     return disk;
   }
 
-  /** Lets a disk fail for good. Talos notices that at the next boot. */
+  /** Simulates a permanent disk failure, which Talos detects at the next boot. */
   remove(name: string): void {
     const disk = this.get(name);
     this.#set(this.all.filter((other) => other !== disk));
