@@ -60,6 +60,8 @@ type Options struct {
 	// pull policy Always does. Set both or neither.
 	CreateSandbox func() error
 	ReachRegistry func(image string) error
+	// WriteFile writes a file on the node, for the acceptance test's pod. Optional.
+	WriteFile func(path, content string) error
 }
 
 // Kubelet is one node's kubelet.

@@ -101,6 +101,12 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 		return k.finishLookup(ctx, pod, ip, name)
 	}
 
+	if line, file, isWriter := writtenFile(pod); isWriter && k.WriteFile != nil {
+		if err := k.WriteFile(file, line+"\n"); err != nil {
+			return err
+		}
+	}
+
 	owner := metav1.GetControllerOf(pod)
 	runsOnce := owner != nil && owner.Kind == "Job" ||
 		pod.Spec.RestartPolicy == corev1.RestartPolicyNever
@@ -121,6 +127,17 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 // until it is deleted (lib/rollout/probes/checks.ts).
 func isTestServer(pod *corev1.Pod) bool {
 	return slices.Contains(pod.Spec.Containers[0].Command, "-ll")
+}
+
+// writtenFile returns what the acceptance test's pod writes, and where. The pod mounts the file's
+// folder at the node's own path (tests/acceptance/volume.ts).
+func writtenFile(pod *corev1.Pod) (line, file string, isWriter bool) {
+	command := pod.Spec.Containers[0].Command
+	if len(command) != 6 || command[3] != "write-file" {
+		return "", "", false
+	}
+
+	return command[4], command[5], true
 }
 
 // podCIDR returns the node's range of pod addresses, or "" while it waits for one. If the

@@ -146,17 +146,12 @@ func sendChunks(from io.Reader, stream grpc.ServerStreamingServer[common.Data]) 
 
 // open opens a file or folder under the node's /var. No other part of the filesystem is simulated.
 func (t *runningTalos) open(name string) (*os.File, error) {
-	root, err := os.OpenRoot(t.disk.ephemeral())
+	root, rest, err := t.resolve(name)
 	if err == nil {
 		defer root.Close()
 
-		rest, ok := strings.CutPrefix(path.Clean("/"+name)+"/", "/var/")
-		if !ok {
-			return nil, status.Errorf(codes.Unknown, "lstat %s: no such file or directory", name)
-		}
-
 		var file *os.File
-		if file, err = root.Open(path.Clean(rest)); err == nil {
+		if file, err = root.Open(rest); err == nil {
 			return file, nil
 		}
 	}
@@ -168,7 +163,7 @@ func (t *runningTalos) open(name string) (*os.File, error) {
 	return nil, err
 }
 
-// Read streams a file under /var, the boot ID, /proc/modules or a configured sysctl.
+// Read streams a file under /var, the boot ID, /proc/modules, /proc/mounts or a configured sysctl.
 func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_ReadServer) error {
 	if in.GetPath() == "/proc/sys/kernel/random/boot_id" {
 		return stream.Send(&common.Data{Bytes: []byte(s.bootID + "\n")})
@@ -176,6 +171,10 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 
 	if in.GetPath() == "/proc/modules" {
 		return sendChunks(bytes.NewReader(s.procModules()), stream)
+	}
+
+	if in.GetPath() == "/proc/mounts" {
+		return sendChunks(bytes.NewReader(s.procMounts()), stream)
 	}
 
 	if key, ok := strings.CutPrefix(in.GetPath(), "/proc/sys/"); ok {

@@ -108,6 +108,7 @@ func (t *runningTalos) startKubelet() {
 		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },
 		CreateSandbox:  t.createSandbox,
 		ReachRegistry:  t.reachRegistry,
+		WriteFile:      t.writeFile,
 		Lifetime:       time.Duration(t.nextKubeletLifetime.Swap(0)),
 	}
 	image := options.Config.K8sKubeletConfig().Image()
