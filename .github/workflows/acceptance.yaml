@@ -33,7 +33,7 @@ jobs:
       # Pulumi downloads the Talos plugin from GitHub's API, which limits anonymous requests.
       GITHUB_TOKEN: ${{ github.token }}
     steps:
-      # Three machines of 3 GiB, beside Pulumi. A private repository's runner has half of this.
+      # Three machines of 3 GiB and an idle one, beside Pulumi. A private repository's runner has half of this.
       - name: Check the runner's size
         run: |
           cores=$(nproc)
@@ -73,18 +73,21 @@ jobs:
           sudo apt-get install --yes --no-install-recommends qemu-system-x86 qemu-utils ovmf
           cd "$RUNNER_TEMP"
           # talosctl writes machine configs to this folder. They are not used.
+          # It gives a second disk only to workers, so the test runs on those, whatever their role
+          # there. It also insists on a control plane machine, which stays idle at 10.5.0.2.
           sudo --preserve-env=HOME "$(command -v talosctl)" cluster create qemu \
             --presets iso,maintenance --talos-version "${TALOS%.*}.0" \
-            --controlplanes 3 --workers 0 --memory-controlplanes 3GiB --disks virtio:12GiB \
+            --controlplanes 1 --memory-controlplanes 1GiB \
+            --workers 3 --memory-workers 3GiB --disks virtio:12GiB,virtio:2GiB \
             --state "$RUNNER_TEMP/machines" \
             --talosconfig-destination "$RUNNER_TEMP/talosconfig"
       - name: Run the acceptance test
         run: |
-          options=(--set "talosVersion=${TALOS%.*}.0")
+          options=(--disk /dev/vda --data-disk /dev/vdb --set "talosVersion=${TALOS%.*}.0")
           [ "$TALOS" = "${TALOS%.*}.0" ] || options+=(--to-talos "$TALOS")
           minor=$(cut -d. -f2 <<< "$KUBERNETES")
           options+=(--set "kubernetesVersion=v1.$((minor - 1)).0" --to-kubernetes "$KUBERNETES")
-          npm run acceptance -- 10.5.0.2 10.5.0.3 10.5.0.4 "${options[@]}"
+          npm run acceptance -- 10.5.0.3 10.5.0.4 10.5.0.5 "${options[@]}"
       - name: Make the machines' console logs readable
         if: ${{ !success() }}
         run: |

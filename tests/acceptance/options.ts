@@ -8,6 +8,7 @@ import { projectRoot } from "../../lib/util/paths.ts";
 /** The parsed options of {@link command}. */
 export interface Options {
   readonly disk?: readonly string[];
+  readonly dataDisk?: readonly string[];
   readonly set?: readonly string[];
   readonly toSchematic?: string;
   readonly toTalos?: string;
@@ -33,6 +34,7 @@ export const command = new Command("npm run acceptance --")
     "the machines' IP addresses: the first three form the control plane, or the first one if fewer",
   )
   .option("--disk <device>", "the install disk, if a machine has several (repeatable)", collect)
+  .option("--data-disk <device>", "a second disk, which gets a data volume (repeatable)", collect)
   .option("--set <key=value>", "a stack setting, such as nodeTimeout=3600 (repeatable)", collect)
   .option("--to-schematic <file>", "the schematic to change to (default: adds util-linux-tools)")
   .option("--to-talos <version>", "the Talos version to upgrade to")

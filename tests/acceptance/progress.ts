@@ -2,12 +2,15 @@
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { UserError } from "../../lib/util/errors.ts";
 import type { Machine } from "./machines.ts";
+import type { DataDisk } from "./volume.ts";
 
 /** The content of a run's `progress.json`. */
 export interface Progress {
   /** The run's folder, relative to the project. */
   readonly folder: string;
   readonly machines: readonly Machine[];
+  /** By hostname. Empty if the run began without `--data-disk`. */
+  readonly dataDisks: Readonly<Record<string, DataDisk>>;
   /** The formatted duration of each passed step, by name. */
   readonly passed: Record<string, string>;
   /** The boot IDs after the last passed step, by hostname. */
@@ -15,9 +18,12 @@ export interface Progress {
 }
 
 /** Returns the progress of a new run. It writes nothing. */
-export function newProgress(machines: readonly Machine[]): Progress {
+export function newProgress(
+  machines: readonly Machine[],
+  dataDisks: Progress["dataDisks"],
+): Progress {
   const timestamp = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
-  return { folder: `.acceptance/${timestamp}`, machines, passed: {}, bootIds: {} };
+  return { folder: `.acceptance/${timestamp}`, machines, dataDisks, passed: {}, bootIds: {} };
 }
 
 /** Writes `progress.json` into the run's folder. */

@@ -9,11 +9,20 @@ export interface Failure {
   readonly outcome: "interrupted" | "FAILED";
 }
 
-/** Lists the disks that will be erased. */
-export function printIntroduction({ folder, machines }: Progress, timeoutSeconds: number): void {
+/** Lists the disks that will be erased, and those that get the data volume. */
+export function printIntroduction(
+  plan: readonly Step[],
+  { folder, machines, dataDisks }: Progress,
+  timeoutSeconds: number,
+): void {
   console.log("THESE DISKS WILL BE ERASED:");
   for (const { hostname, address, role, installDisk } of machines)
     console.log(`  ${hostname}  ${address}  ${role}  ${installDisk}`);
+  if (plan.some(({ name }) => name === "volume")) {
+    console.log("These disks get a data volume:");
+    for (const [hostname, disk] of Object.entries(dataDisks))
+      if ("device" in disk) console.log(`  ${hostname}  ${disk.device}`);
+  }
   console.log(`Each wait for a node times out after ${timeoutSeconds} s (--set nodeTimeout).`);
   console.log(`Logs: ${folder}/`);
 }

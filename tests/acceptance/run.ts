@@ -5,7 +5,9 @@
  */
 import { exitCodes } from "../../cli/exit-codes.ts";
 import { runCommand } from "../../cli/run-command.ts";
-import { openStack, readStack } from "../../lib/config/load.ts";
+import { Talos } from "../../lib/clients/talos/client.ts";
+import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
+import { talosCredentials } from "../../lib/config/secrets/certificates.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -16,7 +18,8 @@ import { loadProgress, newProgress, type Progress, saveProgress } from "./progre
 import { type Failure, printIntroduction, printSummary } from "./report.ts";
 import { prepareStack, stackFile, writePatch, writeSettings } from "./stack.ts";
 import { defineSteps, type Step } from "./steps.ts";
-import { verifyCluster } from "./verify.ts";
+import { checkWorkloads, hasVolume, listContainers, readBootIds, verifyCluster } from "./verify.ts";
+import { discoverDataDisks } from "./volume.ts";
 
 /** A step with the stack's complete settings at that point. */
 type PlannedStep = Step & { readonly settings: Settings };
@@ -37,17 +40,26 @@ async function main(addresses: readonly string[], options: Options): Promise<num
 
   const progress = options.continue
     ? loadProgress(addresses)
-    : newProgress(await discoverMachines(addresses, options.disk ?? [], timeoutSeconds));
+    : await startRun(addresses, options, timeoutSeconds);
   const { folder, machines } = progress;
-  const steps = defineSteps(folder, machines, options);
+  const steps = defineSteps(progress, options);
   const plan = await planSteps(steps, await prepareStack(folder, machines, overrides));
   saveProgress(progress);
 
-  printIntroduction(progress, timeoutSeconds);
+  printIntroduction(plan, progress, timeoutSeconds);
   const failure = await runSteps(plan, progress);
   printSummary(steps, progress, failure);
   if (!failure) return exitCodes.success;
   return failure.outcome === "interrupted" ? exitCodes.interrupted : exitCodes.error;
+}
+
+async function startRun(
+  addresses: readonly string[],
+  { disk = [], dataDisk = [] }: Options,
+  timeoutSeconds: number,
+): Promise<Progress> {
+  const machines = await discoverMachines(addresses, disk, timeoutSeconds);
+  return newProgress(machines, await discoverDataDisks(machines, dataDisk, timeoutSeconds));
 }
 
 /** Validates the settings of every step before any machine is changed. */
@@ -75,7 +87,7 @@ async function runSteps(
     const logFile = `${progress.folder}/${step.name}.log`;
     try {
       await tryBadPatch(step, progress, logFile);
-      await applyStep(step, progress.folder, logFile);
+      await applyStep(step, progress, logFile);
       progress.bootIds = await verifyStep(step, progress);
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
@@ -127,26 +139,53 @@ async function tryBadPatch(step: PlannedStep, progress: Progress, logFile: strin
   await verifyStep(step, progress);
 }
 
-async function applyStep(step: PlannedStep, folder: string, logFile: string): Promise<void> {
-  const { name, settings, patch, afterUp } = step;
+async function applyStep(step: PlannedStep, progress: Progress, logFile: string): Promise<void> {
+  const { name, settings, patch, beforeUp, afterUp } = step;
+  const { folder } = progress;
   writeSettings(folder, settings);
   if (patch) writePatch(folder, patch, String(settings.talosContract));
+  beforeUp?.();
 
   const args = upArguments(folder);
   const firstRun = await runLogged(logFile, "pulumi", args);
   if (afterUp) await retry(name, Number(settings.nodeTimeout), () => afterUp(logFile));
+  if (step.rebootsAtOnce) await rebootAtOnce(step, progress);
   const secondRun = await runLogged(logFile, "pulumi", [...args, "--expect-no-changes"]);
   console.log(`  pulumi up took ${firstRun}. A second run took ${secondRun} and changed nothing.`);
 }
 
+/** Reboots all machines at once, and waits for the cluster to come back without any help. */
+async function rebootAtOnce(step: PlannedStep, progress: Progress): Promise<void> {
+  const stack = await stackOf(step);
+  const nodes = step.expectedNodes ?? stack.nodes;
+  const talos = new Talos(await talosCredentials(stack.bundle), signal);
+  const timeoutSeconds = Number(step.settings.nodeTimeout);
+  // Read the boot IDs again, so that the reboots of an interrupted attempt do not count.
+  const bootIds = await retry("the boot IDs", timeoutSeconds, () => readBootIds(talos, nodes));
+  const containers = await retry("the list of containers", timeoutSeconds, listContainers);
+
+  const start = Date.now();
+  await Promise.all(nodes.map(({ address }) => talos.reboot(address, { kexec: false })));
+  await retry("the cluster to come back", timeoutSeconds, async () => {
+    await verifyCluster(stack, step, { ...progress, bootIds });
+    await checkWorkloads(containers);
+  });
+  console.log(`  The cluster was back after ${formatElapsed(start)}.`);
+}
+
+async function stackOf({ settings }: PlannedStep): Promise<OpenedStack> {
+  const declared = await readStack(projectRoot, stackFile, settings);
+  return openStack(projectRoot, declared, { charts: false });
+}
+
 /** Returns the boot IDs by hostname. */
 async function verifyStep(step: PlannedStep, progress: Progress): Promise<Progress["bootIds"]> {
-  const declared = await readStack(projectRoot, stackFile, step.settings);
-  const stack = await openStack(projectRoot, declared, { charts: false });
+  const stack = await stackOf(step);
   const bootIds = await retry("the cluster to match the stack", verifyTimeoutSeconds, () =>
     verifyCluster(stack, step, progress),
   );
   const versions = `Talos ${stack.talosVersion}, Kubernetes ${stack.kubernetesVersion}`;
   console.log(`  Verified ${Object.keys(bootIds).join(", ")}: ${versions}, data intact.`);
+  if (hasVolume(step, progress)) console.log("  Read the file on each node's data volume.");
   return bootIds;
 }

@@ -5,7 +5,9 @@ import { runTool } from "../support/programs.ts";
 import { type Machine, readDisks } from "./machines.ts";
 import type { Options, Settings } from "./options.ts";
 import { kubectl, runLogged } from "./programs.ts";
+import type { Progress } from "./progress.ts";
 import type { Patch } from "./stack.ts";
+import { declareVolumes, writeFiles } from "./volume.ts";
 
 /** One change. Its settings and patch stay in effect for later steps. */
 export interface Step {
@@ -16,8 +18,12 @@ export interface Step {
   readonly patch?: Patch;
   /** A patch that is tried after `patch`. Its run must fail, and return the nodes to `patch`. */
   readonly badPatch?: Patch;
+  /** Runs before `pulumi up`. */
+  readonly beforeUp?: () => void;
   /** Runs after `pulumi up`. It may be retried, so it must be idempotent. */
   readonly afterUp?: (logFile: string) => Promise<void>;
+  /** If true, the test itself reboots all machines at once, after `pulumi up`. */
+  readonly rebootsAtOnce?: boolean;
   /** If true, every node must reboot. Otherwise none may. */
   readonly reboots?: boolean;
   /** The cluster's nodes afterwards. Defaults to the declared ones. */
@@ -29,13 +35,21 @@ export interface Step {
  *
  * @throws {UserError} If `--skip` names an unknown step, or the bring-up.
  */
-export function defineSteps(
-  folder: string,
-  machines: readonly Machine[],
-  options: Options,
-): Step[] {
+export function defineSteps(progress: Progress, options: Options): Step[] {
+  const { folder, machines } = progress;
   const { skip = [] } = options;
-  const optional = [...changeSteps(folder, options), ...removalSteps(machines)];
+  const optional = [
+    volumeStep(progress),
+    ...changeSteps(folder, options),
+    ...removalSteps(machines),
+    {
+      name: "reboot-all",
+      description: "reboot all machines at once, as after a power cut",
+      rebootsAtOnce: true,
+      reboots: true,
+      expectedNodes: skip.includes("remove-node") ? machines : undefined,
+    },
+  ];
   const names = optional.map(({ name }) => name);
   const unknown = skip.find((name) => !names.includes(name));
   if (unknown) throw new UserError(`--skip ${unknown}: expected one of ${names.join(", ")}.`);
@@ -46,6 +60,18 @@ export function defineSteps(
       skip.includes(step.name) ? { ...step, skipReason: "--skip" } : step,
     ),
   ];
+}
+
+function volumeStep({ folder, machines, dataDisks }: Progress): Step {
+  const disks = Object.values(dataDisks);
+  const reasons = disks.flatMap((disk) => ("skipReason" in disk ? disk.skipReason : []));
+  return {
+    name: "volume",
+    description: "add a data volume to every node, and write a file on it",
+    skipReason: disks.length > 0 ? reasons.join(", ") || undefined : "needs --data-disk <device>",
+    beforeUp: () => declareVolumes(folder, dataDisks),
+    afterUp: () => writeFiles(folder, machines),
+  };
 }
 
 function changeSteps(folder: string, { toSchematic, toTalos, toKubernetes }: Options): Step[] {

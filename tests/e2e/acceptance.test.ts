@@ -43,9 +43,10 @@ test("the acceptance test passes after an interruption", async () => {
     expect.stringMatching(/127\.170\.0\.21: choose the install disk .* \/dev\/sda \(/),
   ]);
 
+  const disks = ["--disk=/dev/sda", "--data-disk=/dev/vda"];
   const interrupted = await step("Ctrl-C interrupts it", async () => {
-    const run = spawnAcceptance("--disk=/dev/sda");
-    await waitForOutput(run, /\/9 live-change/);
+    const run = spawnAcceptance(...disks);
+    await waitForOutput(run, /\/11 live-change/);
     run.kill("SIGINT");
     return run;
   });
@@ -57,11 +58,12 @@ test("the acceptance test passes after an interruption", async () => {
   ]);
 
   const resumed = await step("--continue runs the remaining steps", () =>
-    spawnAcceptance("--disk=/dev/sda", "--continue"),
+    spawnAcceptance(...disks, "--continue"),
   );
   expect(resumed.exitCode, resumed.all).toBe(0);
-  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(9);
+  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(11);
   expect(resumed.all).toContain("reported a rollback");
+  expect(resumed.all).toMatch(/11\/11 reboot-all.*was back after.*Read the file/s);
   expect(await lab.machine("acc-c1")).toMatchObject({ configured: true, talosVersion: newer });
   expect(await lab.machine("acc-w1")).toMatchObject({ configured: false, stage: "maintenance" });
 
