@@ -2,17 +2,28 @@
 import { describe, expect, test } from "vitest";
 import type { SystemState } from "../../../../lib/clients/talos/api.ts";
 import {
+  adviseAwaitedConfig,
+  adviseOnHalt,
+  adviseRevert,
+  adviseWhileNodesDiffer,
   findChanged,
   goBackRemediesOf,
   haltSituationOf,
   needsEtcdData,
   remediesAgainst,
+  withoutRepeatedUndo,
 } from "../../../../lib/rollout/halt/advice.ts";
 import type { Regression } from "../../../../lib/rollout/halt/regressions.ts";
-import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
+import {
+  type Baseline,
+  emptyBaseline,
+  type RecordedChange,
+} from "../../../../lib/rollout/model/baseline.ts";
+import type { Context } from "../../../../lib/rollout/model/context.ts";
 import type { Remedy } from "../../../../lib/rollout/stop/remedy.ts";
 import { orderRemedies } from "../../../../lib/rollout/stop/remedy.ts";
-import { faultOf, nodeFault } from "../health/conditions.ts";
+import type { Stop } from "../../../../lib/rollout/stop/stop.ts";
+import { faultOf, nodeFault, now } from "../health/conditions.ts";
 
 const change = (kind: RecordedChange["kind"], from = "", to = "", hostname = "c1") => ({
   hostname,
@@ -82,6 +93,11 @@ describe("the way back", () => {
     ["a minor version of Kubernetes", [kubernetesMinor], ["fix"]],
     ["that and a reboot", [kubernetesMinor, reboot], ["fix"]],
     ["that and an edit", [kubernetesMinor, edit], ["fix", "go-back"]],
+    [
+      "that and a patch of Talos",
+      [kubernetesMinor, change("upgrade", "a:v1.14.1", "a:v1.14.2")],
+      ["fix", "go-back"],
+    ],
     ["a minor version of Talos, and a schematic", [talosMinor], ["fix", "go-back"]],
   ])("from %s", (_, changes, expected) => {
     expect(goBackRemediesOf(changes, systems, nothing).map(({ action }) => action)).toEqual(
@@ -167,4 +183,141 @@ test.each([
   ["this computer", [ofWorkload, { ...ofWorkload, reason: "NoneAnswers" }]],
 ])("a fix is advised first for the reason: %s", (because, regressions) => {
   expect(remediesAgainst(regressions, [])).toEqual([{ action: "fix", because }]);
+});
+
+const contextWith = (...allow: string[]) =>
+  ({
+    overrides: { allow },
+    cluster: { allow: [], nodeTimeoutSeconds: 60 },
+    clusterClock: { now: () => now },
+  }) as unknown as Context;
+const baselineWith = (...changes: RecordedChange[]) => ({ ...emptyBaseline(0), changes });
+const editOf = (hostname: string) => change("config", "old", "new", hostname);
+const undoOf = (hostname: string) => change("config", "new", "old", hostname);
+const actionsOf = (remedies: readonly Remedy[]) => remedies.map(({ action }) => action);
+const goBack = {
+  action: "go-back",
+  running: [],
+  previous: {},
+  allow: [],
+  isPartial: false,
+} as const;
+
+describe("the ways out of a halt", () => {
+  const starting = { ...ofWorkload, startingSince: now - 119 };
+  const unscheduled = { ...ofWorkload, hasUnscheduledPod: true, hostnames: [] };
+
+  test.each([
+    ["is starting", true, [starting]],
+    ["has been starting for two timeouts", false, [{ ...starting, startingSince: now - 120 }]],
+    ["is starting, and another has failed", false, [starting, ofWorkload]],
+    ["is starting, and another lacks a node", true, [starting, unscheduled]],
+    [
+      "is starting, and another also fails",
+      false,
+      [starting, { ...unscheduled, hostnames: ["w1"] }],
+    ],
+    ["lacks a node", false, [unscheduled]],
+  ])("include waiting if a workload %s: %s", (_, expected, stalled) => {
+    expect(actionsOf(adviseOnHalt(contextWith(), undefined, stalled, [])).includes("wait")).toBe(
+      expected,
+    );
+  });
+
+  test("include pausing only the nodes that are broken", () => {
+    const ofExtension = { ...ofNode, ...nodeFault("w2", "ServiceRunning", "ext-ups") };
+    const advise = (...stalled: Regression[]) =>
+      adviseOnHalt(contextWith(), undefined, stalled, [goBack]);
+    expect(advise(ofNode, ofExtension)).toContainEqual({ action: "pause", hostnames: ["w1"] });
+    expect(actionsOf(advise(ofExtension))).toEqual(["go-back", "fix", "allow"]);
+  });
+
+  test("include going back only for the releases, once the nodes have gone back", () => {
+    const advise = (baseline?: Baseline) =>
+      adviseOnHalt(contextWith(), baseline, [ofNode], "already undone").slice(0, -2);
+    const releases = [{ name: "apps/cni", templates: [] }];
+    expect(advise()).toEqual([{ action: "fix", because: "already undone" }]);
+    expect(advise({ ...baselineWith(), releases })).toMatchObject([
+      { releases: ["apps/cni"] },
+      { action: "fix" },
+    ]);
+  });
+});
+
+// biome-ignore format: a table
+test.each([
+  // Next  failed copies
+  ["w3",   [],            ["Ask the storage system"]],
+  ["w3",   ["w2"],        ["on w2. To revert there first, set paused: true for w3 during"]],
+  ["w3",   ["w2", "w3"],  []],
+  ["w4",   ["w2"],        []],
+  ["w3",   ["w4"],        []],
+  ["w3",   ["w1"],        ["Going back on w1 has not repaired"]],
+])("a revert that has undone w1, but not w2 and w3, and that storage stops at %s with failed copies on %j, advises %j", (next, failedOn, texts) => {
+  const baseline = baselineWith(...["w1", "w2", "w3"].map(editOf), undoOf("w1"));
+  expect(adviseRevert(next, failedOn, baseline)).toEqual(
+    texts.map((text) => expect.objectContaining({ instruction: expect.stringContaining(text) })),
+  );
+});
+
+describe("the advice to go back", () => {
+  const edited = [editOf("w1"), editOf("w2")];
+  const [halfUndone, undone] = [
+    [...edited, undoOf("w1")],
+    [...edited, undoOf("w1"), undoOf("w2")],
+  ];
+  const upgraded = [editOf("w1"), change("kubernetes", "v1.37.1", "v1.37.2")];
+  const advising = (fields: object) => ({ remedies: [{ ...goBack, ...fields }] });
+  const allowed = "downgrade/v1.37.2";
+
+  // biome-ignore format: a table
+  test.each<[string, string[], RecordedChange[], Partial<Stop>]>([
+    ["a node still has the edit",         ["go-back"], halfUndone, {}],
+    ["only the failing node has it",      [],          halfUndone, { nodes: [{ hostname: "w2" }] }],
+    ["all nodes have gone back",          ["fix"],     undone,     {}],
+    ["it is about a release",             ["go-back"], undone,     advising({ releases: ["apps/cni"] })],
+    ["one of its overrides is missing",   ["go-back"], undone,     advising({ allow: [allowed, "other"] })],
+    ["its overrides are set",             ["fix"],     undone,     advising({ allow: [allowed] })],
+    ["Kubernetes has gone back",          [],          upgraded,   {}],
+    ["Kubernetes has yet to go back",     ["go-back"], upgraded,   advising({ running: ["v1.37.2"] })],
+    ["another version is allowed",        ["go-back"], [change("kubernetes", "v1.37.2", "v1.37.3")], {}],
+    ["the undo has halted",               ["command"], halfUndone, { undoing: {} }],
+    ["the undo has stopped otherwise",    [],          halfUndone, { undoing: {}, code: "drain-blocked" }],
+  ])("becomes, if %s: %j", (_, expected, changes, fields) => {
+    const stop: Stop = { code: "halted", remedies: [goBack], ...fields };
+    const remedies = [{ action: "wait" } as const, ...(stop.remedies ?? [])];
+    const advice = withoutRepeatedUndo(contextWith(allowed), baselineWith(...changes), { ...stop, remedies });
+    expect(actionsOf(advice)).toEqual(["wait", ...expected]);
+  });
+});
+
+test.each<[string, boolean, string | undefined, Partial<Stop>]>([
+  ["traffic fails before the last node", true, "w2", {}],
+  ["traffic fails at the last node", false, "w1", {}],
+  ["the last node is unknown", false, undefined, {}],
+  ["more than traffic fails", false, "w2", { cutOff: "node" }],
+  ["a comparison has halted the rollout", false, "w2", { code: "halted" }],
+])("postponing the traffic probes is offered if %s: %s", (_, expected, lastNode, fields) => {
+  const stop: Stop = {
+    code: "verification-failed",
+    nodes: [{ hostname: "w1" }],
+    cutOff: "traffic",
+    ...fields,
+  };
+  expect(actionsOf(adviseWhileNodesDiffer(contextWith(), lastNode, stop))).toEqual(
+    expected ? ["allow"] : [],
+  );
+});
+
+test.each<[string, boolean, Partial<Baseline>, Remedy[]]>([
+  ["halts for the first time", true, {}, [goBack, { action: "fix" }]],
+  ["cannot go back", true, {}, [{ action: "fix", because: "minor version" }]],
+  ["may fail for another cause", false, {}, [goBack, { action: "fix", because: "other cause" }]],
+  ["has halted before", false, { halt: { state: "standing", nodes: ["c1"] } }, []],
+  ["follows a rollback", false, { rolledBack: [editOf("c1")] }, []],
+  ["awaits no config", false, { changes: [change("upgrade")] }, []],
+])("an upgraded node that %s is advised to get its config: %s", (_, expected, fields, remedies) => {
+  const baseline = { ...baselineWith({ ...change("upgrade"), awaitsConfig: true }), ...fields };
+  const advice = adviseAwaitedConfig(baseline, { code: "halted", remedies }, ["c1"]);
+  expect(actionsOf(advice)).toEqual(expected ? ["repair"] : []);
 });

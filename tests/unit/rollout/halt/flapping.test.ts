@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { findRegressions, findWorsened } from "../../../../lib/rollout/halt/regressions.ts";
 import { refreshBaseline } from "../../../../lib/rollout/halt/take-baseline.ts";
 import { type App, ago, baselineOf, type Kind, type PodState, readingOf } from "../health/apps.ts";
@@ -48,4 +48,54 @@ test("a DaemonSet's unsteady pod does not excuse its pod on another node", () =>
   const withPod = (pod: PodState) => threeApps([pod, { ...readyFor(600), on: "w2" }], "DaemonSet");
   const after = readingOf(...withPod(flapping));
   expect(findRegressions(baselineOf(...withPod(steady)), after)).toHaveLength(3);
+});
+
+describe("after the upgrade of w1", () => {
+  const onW2 = (pod: PodState) => ({ ...pod, on: "w2" });
+  const [steadyOnW2, flappingOnW2] = [onW2(steady), onW2(flapping)];
+  const apps = (count: number, pod: PodState) =>
+    Array.from({ length: count }, (_, index) => ({ name: `${pod.on}-${index}`, pods: [pod] }));
+  const regressionsOf = (...after: App[]) => {
+    const before = after.map((app) => ({
+      ...app,
+      pods: app.pods.map(({ on }) => ({ ...steady, on })),
+    }));
+    return findRegressions(baselineOf(...before), readingOf(...after));
+  };
+
+  test.each([
+    [2, 0, 0],
+    [4, 1, 0],
+    [5, 1, 5],
+  ])(
+    "%i apps that flap on w1, and %i on w2, are %i regressions",
+    (onUpgraded, elsewhere, count) => {
+      const after = [
+        ...apps(onUpgraded, { ...flapping, on: "w1" }),
+        ...apps(elsewhere, flappingOnW2),
+      ];
+      expect(regressionsOf(...after)).toHaveLength(count);
+    },
+  );
+
+  test.each([
+    ["twice on w1, and is steady twice on w2", true, [flapping, flapping, steadyOnW2, steadyOnW2]],
+    ["only once on w1", false, [flapping, steadyOnW2, steadyOnW2]],
+    ["beside only one pod on w2", false, [flapping, flapping, steadyOnW2]],
+    ["on w2 too", false, [flapping, flapping, steadyOnW2, flappingOnW2]],
+  ])("one app that flaps %s is a regression: %s", (_, expected, pods) => {
+    expect(regressionsOf({ pods }).map(({ message }) => message)).toEqual(
+      expected ? [expect.stringContaining("keeps losing its readiness on w1")] : [],
+    );
+  });
+
+  const notReady = { ...flapping, ready: false };
+  test.each([
+    ["take turns to lose their readiness", 0, [flapping, notReady]],
+    ["are both down", 1, [notReady, notReady]],
+    ["include one that stays down", 1, [flapping, { ...readyFor(200), ready: false }]],
+  ])("unsteady pods that %s are %i regressions", (_, count, pods) => {
+    const baseline = baselineOf({ pods: [flapping, flapping] });
+    expect(findRegressions(baseline, readingOf({ pods }))).toHaveLength(count);
+  });
 });

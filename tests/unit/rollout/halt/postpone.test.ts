@@ -62,6 +62,7 @@ test.each<[string, Partial<Baseline>, Partial<FailingRepair>, boolean]>([
   ["the first undo without a fault", undoAfterLoss, { faults: [] }, false],
   ["an edit that loses DNS, after a lost connection", { changes: edits, hasLostConnection: true }, { faults: [DNS] }, false],
   ["an undo with one failed health check", undo, { faults: [justFailed] }, true],
+  ["an undo after two edits, and a lost connection", { ...undoAfterLoss, changes: [...edits, change("w2", "bad", "worse"), change("w2", "worse", "old")] }, { faults: [DNS] }, true],
   ["an unverified edit that is cut off", { changes: edits }, { faults: [readiness], wasUnverified: true }, true],
   ["an unverified edit with a fault of its own", { changes: edits }, { faults: [kubelet], wasUnverified: true }, false],
   ["an unverified undo that is cut off", undo, { faults: [readiness], wasUnverified: true }, false],

@@ -2,12 +2,14 @@
 import { describe, expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { isOverride } from "../../../../lib/config/overrides.ts";
+import { mayHaltAgain } from "../../../../lib/rollout/halt/halt.ts";
 import {
   type ClusterHealth,
   findDamage,
   findRegressions,
   findWorkloadFaults,
   findWorsened,
+  findWorsenedByRemoval,
   firstAdviceFor,
   mayClear,
   type Regression,
@@ -492,6 +494,16 @@ describe("after the upgrade of w1, but not of w2", () => {
     expect(findRegressions(baselineOf(), health)[0]?.firstAdvice).toBe(advice);
   });
 
+  test("an unchanged node that is cut off points at the rollout, whatever else fails", () => {
+    const faults = [nodeFault("w2", "NodeReady"), fault("w1", "kubelet")];
+    expect(findRegressions(baselineOf(), healthOf({ faults }))[0]?.firstAdvice).toBe(goBack);
+  });
+
+  test.each(["LocalPolicy", "NoneAnswers"])("going back is not advised first for %s", (reason) => {
+    const faults = [faultOf({ kind: "workload", name: "Service" }, "LoadBalancerAnswers", reason)];
+    expect(findRegressions(baselineOf(), healthOf({ faults }))[0]?.firstAdvice).toBe(wait);
+  });
+
   test.each([
     ["config", 0],
     ["kubernetes", 1],
@@ -594,6 +606,30 @@ describe("after the upgrade of w1, but not of w2", () => {
   });
 });
 
+test("a changed release's new revision that fails points at the rollout, until the last comparison", () => {
+  const baseline = {
+    ...baselineOf({ pods: [up] }),
+    releases: [{ name: "apps/web", templates: [] }],
+  };
+  const health = readingOf(updated({ pods: [down] }), { name: "new", pods: [down] });
+  for (const { object } of health.workloads.controllers)
+    object.metadata.annotations = { "meta.helm.sh/release-name": "web" };
+  expect(findRegressions(baseline, health)).toMatchObject([{ firstAdvice: "go back" }]);
+  expect(findRegressions(baseline, health, { isLast: true })).toEqual([]);
+  const halted = { ...baseline, halt: { state: "cleared" } } as const;
+  expect(mayHaltAgain(halted, health, [])).toBe(false);
+});
+
+test.each<[string, number, App, PodState[]]>([
+  ["a DaemonSet that only lacks its pod there", 0, daemons(up, onW2, { on: "w3" }), [up, onW2]],
+  ["a DaemonSet that also fails on w2", 1, daemons(up, onW2, { on: "w3" }), [up, downOnW2]],
+  ["a Deployment that lacks its pod", 1, { pods: [up, onW2, { on: "w3" }] }, [up, onW2]],
+])("after the removal of w3, %s gets %i warnings", (_, count, before, pods) => {
+  const baseline = baselineFor(undefined, { ...readingOf(before), joined: ["w1", "w2", "w3"] });
+  const health = readingOf({ ...before, desired: 3, pods });
+  expect(findWorsenedByRemoval(baseline, health)).toHaveLength(count);
+});
+
 test("a preview lists the workloads that lack replicas", () => {
   const health = readingOf({ pods: [up] }, { name: "db", pods: [down] });
   expect(findWorkloadFaults(health).map(nameOfFault)).toEqual(["deployment/apps/db=1"]);
@@ -602,6 +638,7 @@ test("a preview lists the workloads that lack replicas", () => {
 describe("a preview expects a regression to clear", () => {
   const ofWorkload = faultOf({ kind: "workload", name: "Deployment" }, "ReplicasAvailable");
   const recovering = { ...storage, mayBeRecovering: true };
+  const stuck = { ...storage, mayBeRecovering: false };
   const expectsClearing = (faults: Partial<Regression>[], unverified: string[], age = 0) =>
     mayClear(
       { ...baselineOf(), updatedAt: now - age },
@@ -620,6 +657,7 @@ describe("a preview expects a regression to clear", () => {
     ["pods on an unverified node", true, [{ hostnames: ["w1"] }], ["w1"]],
     ["pods on another node too", false, [{ hostnames: ["w1", "w2"] }], ["w1"]],
     ["storage that recovers", true, [recovering], []],
+    ["storage that does not recover", false, [stuck], []],
     ["storage beside an unverified node", true, [storage], ["w1"]],
     ["storage that recovers, and a node", false, [recovering, ups], []],
   ])("of %s: %s", (_, expected, faults, unverified, age) => {

@@ -5,7 +5,11 @@ import {
   findRegressions,
   findWorsened,
 } from "../../../../lib/rollout/halt/regressions.ts";
-import { baselineFor, refreshBaseline } from "../../../../lib/rollout/halt/take-baseline.ts";
+import {
+  baselineFor,
+  currentProbesIn,
+  refreshBaseline,
+} from "../../../../lib/rollout/halt/take-baseline.ts";
 import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
 import { asKnownFault, type Condition } from "../../../../lib/rollout/model/conditions.ts";
 import {
@@ -41,6 +45,22 @@ describe("a stored baseline", () => {
     expect(baselineFor(stored, health).faults.length > 0 ? "replaced" : "kept").toBe(expected);
   });
 });
+
+test.each([
+  [599, false, true],
+  [600, false, false],
+  [600, true, true],
+])(
+  "the probes' results from %i s ago (the rollout has begun: %s) are current: %s",
+  (age, hasDisrupted, expected) => {
+    const known = {
+      probes: { w1: ["PodStarts"] },
+      failedProbes: { w1: { NamesResolve: "" } },
+    } as const;
+    const stored = { ...baselineFor(undefined, healthOf()), ...known, hasDisrupted };
+    expect(currentProbesIn(stored, now + age)).toEqual(expected ? known : undefined);
+  },
+);
 
 test("a new baseline has the faults and restarting services, except an unverified node's", () => {
   const [ofW2, restarting] = [nodeFault("w2", "NodeReady"), nodeFault("w2", "Stable", "ext-ups")];
