@@ -1,7 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { findRegressions, findWorsened } from "../../../../lib/rollout/halt/regressions.ts";
 import { refreshBaseline } from "../../../../lib/rollout/halt/take-baseline.ts";
-import { type App, ago, baselineOf, type Kind, type PodState, readingOf } from "../health/apps.ts";
+import {
+  type App,
+  ago,
+  baselineOf,
+  exited,
+  type Kind,
+  type PodState,
+  readingOf,
+} from "../health/apps.ts";
 
 const readyFor = (seconds: number, runningSeconds = 86_400): PodState => ({
   since: ago(seconds),
@@ -84,8 +92,9 @@ describe("after the upgrade of w1", () => {
     ["beside only one pod on w2", false, [flapping, flapping, steadyOnW2]],
     ["on w2 too", false, [flapping, flapping, steadyOnW2, flappingOnW2]],
   ])("one app that flaps %s is a regression: %s", (_, expected, pods) => {
-    expect(regressionsOf({ pods }).map(({ message }) => message)).toEqual(
-      expected ? [expect.stringContaining("keeps losing its readiness on w1")] : [],
+    const message = expect.stringContaining("keeps losing its readiness on w1");
+    expect(regressionsOf({ pods })).toMatchObject(
+      expected ? [{ message, firstAdvice: "go back" }] : [],
     );
   });
 
@@ -93,6 +102,7 @@ describe("after the upgrade of w1", () => {
   test.each([
     ["take turns to lose their readiness", 0, [flapping, notReady]],
     ["are both down", 1, [notReady, notReady]],
+    ["include one that has crashed", 1, [flapping, { ...notReady, ...exited("Error", 10, 300) }]],
     ["include one that stays down", 1, [flapping, { ...readyFor(200), ready: false }]],
   ])("unsteady pods that %s are %i regressions", (_, count, pods) => {
     const baseline = baselineOf({ pods: [flapping, flapping] });

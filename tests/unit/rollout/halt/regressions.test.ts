@@ -621,12 +621,13 @@ test("a changed release's new revision that fails points at the rollout, until t
 });
 
 test.each<[string, number, App, PodState[]]>([
-  ["a DaemonSet that only lacks its pod there", 0, daemons(up, onW2, { on: "w3" }), [up, onW2]],
+  ["a DaemonSet that only lacks its pod there", 0, daemons(up, { on: "w3" }), [up]],
+  ["a DaemonSet that works on both other nodes", 0, daemons(up, onW2, { on: "w3" }), [up, onW2]],
   ["a DaemonSet that also fails on w2", 1, daemons(up, onW2, { on: "w3" }), [up, downOnW2]],
   ["a Deployment that lacks its pod", 1, { pods: [up, onW2, { on: "w3" }] }, [up, onW2]],
 ])("after the removal of w3, %s gets %i warnings", (_, count, before, pods) => {
   const baseline = baselineFor(undefined, { ...readingOf(before), joined: ["w1", "w2", "w3"] });
-  const health = readingOf({ ...before, desired: 3, pods });
+  const health = readingOf({ ...before, desired: before.pods.length, pods });
   expect(findWorsenedByRemoval(baseline, health)).toHaveLength(count);
 });
 

@@ -8,6 +8,7 @@ import {
 import {
   baselineFor,
   currentProbesIn,
+  isBaselineDue,
   refreshBaseline,
 } from "../../../../lib/rollout/halt/take-baseline.ts";
 import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
@@ -61,6 +62,10 @@ test.each([
     expect(currentProbesIn(stored, now + age)).toEqual(expected ? known : undefined);
   },
 );
+
+test("a baseline is due if none is stored, even beside an unverified node", () => {
+  expect(isBaselineDue(undefined, healthOf({ unverified: ["w1"] }))).toBe(true);
+});
 
 test("a new baseline has the faults and restarting services, except an unverified node's", () => {
   const [ofW2, restarting] = [nodeFault("w2", "NodeReady"), nodeFault("w2", "Stable", "ext-ups")];
