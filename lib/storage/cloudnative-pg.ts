@@ -3,7 +3,7 @@ import type { DataSource, KnownData } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
 import type {
   DrainBlocker,
-  DrainedPods,
+  DrainPlan,
   Refusal,
   StorageBudget,
   StorageProblem,
@@ -95,7 +95,8 @@ export const cloudNativePg: StorageSystem = {
         fact,
         remedy: `${remedy} If a replica is up to date, switch over with kubectl cnpg promote.`,
       }));
-    return [...single, ...notSwitched, ...(await findPinnedTogether(clusters, pods))];
+    const pinned = pods.kind === "full" ? await findPinnedTogether(clusters, pods) : [];
+    return [...single, ...notSwitched, ...pinned];
   },
 };
 
@@ -106,7 +107,7 @@ export const cloudNativePg: StorageSystem = {
  */
 async function findPinnedTogether(
   clusters: readonly Cluster[],
-  { evicted, listPinned }: DrainedPods,
+  { evicted, listPinned }: DrainPlan & { kind: "full" },
 ): Promise<DrainBlocker[]> {
   // The pods of a cluster's jobs have no role.
   const countIn = (cluster: Cluster, pods: readonly Pod[]) =>

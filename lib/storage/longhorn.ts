@@ -164,8 +164,8 @@ export const longhorn: StorageSystem = {
       .map(({ spec }) => ({ nodeName: spec.nodeID || undefined, works: !spec.failedAt }));
   },
 
-  async findDrainBlockers(list, nodeName, { hasRoom }) {
-    return hasRoom ? findBlockingVolumes(list, nodeName) : [];
+  async findDrainBlockers(list, nodeName, { kind }) {
+    return kind === "no-room" ? [] : findBlockingVolumes(list, nodeName);
   },
 };
 

@@ -87,14 +87,25 @@ interface StorageBudgets {
 }
 
 /** What a drain does with a node's pods. Those that stay go down with the node. */
-export interface DrainedPods {
-  /** Whether another node can take all kinds of pods. If not, the drain leaves storage's pods. */
-  readonly hasRoom: boolean;
-  readonly evicted: readonly Pod[];
-  readonly staying: readonly Pod[];
-  /** Lists the evicted pods that can start on no other node, such as those with a local volume. */
-  listPinned(): Promise<readonly Pod[]>;
-}
+export type DrainPlan = { readonly evicted: readonly Pod[]; readonly staying: readonly Pod[] } & (
+  | {
+      /** The usual drain. It evicts all pods, so that every disruption budget is respected. */
+      readonly kind: "full";
+      /** Lists the pods that can start on no other node, such as those with a local volume. */
+      listPinned(): Promise<readonly Pod[]>;
+    }
+  /**
+   * The user has cordoned the node, so an evicted pod could not return. Only the pods that can run
+   * on another node are evicted.
+   */
+  | { readonly kind: "no-return" }
+  /**
+   * No other node accepts all kinds of pods, as with a cluster's only worker. Only the pods of
+   * ReplicaSets and StatefulSets that can run on another node are evicted. Any other controller may
+   * bind its pods to their node, as Longhorn does.
+   */
+  | { readonly kind: "no-room" }
+);
 
 /** A replica, a database instance or a Ceph daemon. */
 export type DataCopy =
@@ -161,6 +172,6 @@ export interface StorageSystem {
   findDrainBlockers?(
     list: ListResources,
     nodeName: string,
-    pods: DrainedPods,
+    pods: DrainPlan,
   ): Promise<DrainBlocker[]>;
 }

@@ -6,7 +6,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, PersistentVolume, Pod } from "../../clients/kubernetes/types.ts";
-import type { DrainedPods } from "../../storage/system.ts";
+import type { DrainPlan } from "../../storage/system.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
@@ -17,23 +17,13 @@ import { type Remedy, repair } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
 
-/** What a drain does with a node's pods. DaemonSet, mirror and finished pods are left out. */
-export interface DrainPlan extends DrainedPods {
-  /** Whether another node's taints admit all pods that this node admits. True for a reset. */
-  readonly hasRoom: boolean;
-  readonly evicted: readonly Pod[];
-  /** The pods that are not evicted. They go down with the node, and start after its reboot. */
-  readonly staying: readonly Pod[];
+/** Selects the kind of drain before a reboot. `others` are the nodes that can take pods now. */
+function kindOfDrain(kubeNode: KubernetesNode, others: readonly KubernetesNode[]) {
+  if (!others.some((other) => canAcceptPods(other, kubeNode))) return "no-room";
+  return hasManualCordon(kubeNode) ? "no-return" : "full";
 }
 
-/**
- * Decides which pods a drain evicts. Normally it evicts all pods, so that every disruption budget
- * is respected. In two cases, it evicts only the pods that can run on another node:
- *
- * - No other node accepts all kinds of pods, as with a cluster's only worker. A node that is
- *   switched off, or that the user has cordoned, accepts no pods.
- * - The user has cordoned the node, so that an evicted pod could not return to it.
- */
+/** Decides which pods a drain evicts. DaemonSet, mirror and finished pods are left out. */
 export async function planDrain(
   api: KubernetesClient,
   kubeNode: KubernetesNode,
@@ -44,25 +34,22 @@ export async function planDrain(
   const others = nodes.filter(
     (other) => other !== kubeNode && !isSwitchedOff(other, now) && !hasManualCordon(other),
   );
+  const kind = before === "reset" ? "full" : kindOfDrain(kubeNode, others);
   const pods = (await listPodsOn(api, kubeNode.metadata.name)).filter(isDrained);
-  const hasRoom = before === "reset" || others.some((other) => canAcceptPods(other, kubeNode));
   const listPinned = async () => {
     const volumes = await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes");
     return pods.filter((pod) => !others.some((other) => canRunOn(pod, other, volumes)));
   };
-  const evictsAll = before === "reset" || (hasRoom && !hasManualCordon(kubeNode));
-  if (evictsAll || pods.length === 0) return { hasRoom, evicted: pods, staying: [], listPinned };
+  if (kind === "full") return { kind, evicted: pods, staying: [], listPinned };
 
-  const pinned = await listPinned();
-  // If no node can take all pods, evict only the pods of ReplicaSets and StatefulSets. Any other
-  // controller may bind its pods to their node, as Longhorn does.
-  const mayMove = (pod: Pod) =>
-    hasRoom || ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
-  const evicted = pods.filter((pod) => mayMove(pod) && !pinned.includes(pod));
-  const staying = pods.filter((pod) => !evicted.includes(pod));
-  // The pinned pods stay, so none is among the evicted.
-  return { hasRoom, evicted, staying, listPinned: async () => [] };
+  const pinned = pods.length > 0 ? await listPinned() : [];
+  const candidates = kind === "no-room" ? pods.filter(isOfReplicatedApp) : pods;
+  const evicted = candidates.filter((pod) => !pinned.includes(pod));
+  return { kind, evicted, staying: pods.filter((pod) => !evicted.includes(pod)) };
 }
+
+const isOfReplicatedApp = (pod: Pod) =>
+  ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
 
 const isDrained = (pod: Pod) =>
   controllerOf(pod)?.kind !== "DaemonSet" &&

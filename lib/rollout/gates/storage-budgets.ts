@@ -9,7 +9,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import type { DrainBlocker, Refusal, StorageSystem } from "../../storage/system.ts";
+import type { DrainBlocker, DrainPlan, Refusal, StorageSystem } from "../../storage/system.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
 import type { Budget } from "../observe/budgets.ts";
@@ -21,7 +21,7 @@ import {
 } from "../observe/storage/checks.ts";
 import { repair } from "../stop/remedy.ts";
 import { type Stop, type StopNode, withRemedies } from "../stop/stop.ts";
-import { covers, type DrainPlan, planDrain, protects } from "./evictions.ts";
+import { covers, planDrain, protects } from "./evictions.ts";
 
 /** A storage system's budget that refuses the eviction of some pods. */
 export interface ClosedBudget {
@@ -83,8 +83,8 @@ export async function readRefusalsBeforeCordon(
 }
 
 /** The pods whose budgets have to allow a reboot. Pods that stay for lack of room are exempt. */
-const podsUnderBudgets = ({ hasRoom, evicted, staying }: DrainPlan) =>
-  hasRoom ? [...evicted, ...staying] : evicted;
+const podsUnderBudgets = ({ kind, evicted, staying }: DrainPlan) =>
+  kind === "no-room" ? evicted : [...evicted, ...staying];
 
 /** The nodes that a run is going to drain, and all Nodes and budgets of the cluster. */
 export interface PlannedDrains {

@@ -95,6 +95,11 @@ export interface Regression extends Condition {
   readonly startingSince?: number;
   /** For a workload: whether one of its pods is waiting for a node. */
   readonly hasUnscheduledPod?: boolean;
+  /**
+   * For a probe, unless it has no clear result: whether it shows a failure in the cluster, or may
+   * be due to a service outside, such as a registry or a time server.
+   */
+  readonly probeBlames?: "cluster" | "outside";
 }
 
 /** Lists the hostnames of the nodes on which a regression shows. Empty if that is not known. */

@@ -16,8 +16,10 @@ export const describeFault = ({ subject, message }: Condition) =>
  *
  * @param configs - The configs whose secrets the component's error may quote.
  */
-export const quoteFault = ({ message, error }: Condition, configs: readonly string[]) =>
-  error ? `${message}: ${oneLine(hideQuotedValues(error, configs))}` : message;
+export const quoteFault = (
+  { message, error }: Pick<Condition, "message" | "error">,
+  configs: readonly string[],
+) => (error ? `${message}: ${oneLine(hideQuotedValues(error, configs))}` : message);
 
 /** Returns copies of these conditions, whose messages are those of `quoteFault`. */
 export const withQuotedErrors = (faults: readonly Condition[], configs: readonly string[]) =>

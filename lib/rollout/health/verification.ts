@@ -96,11 +96,7 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   // One schematic serves all nodes, and only some of them may configure an extension.
   reason === "Unconfigured" ||
   // An adopted node may have lacked the argument for years.
-  type === "KernelArgumentSet" ||
-  // The API server may refuse the test pod, whatever its node.
-  (type === "PodStarts" && reason === "Refused") ||
-  // Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app.
-  (type === "EndpointAnswers" && reason !== "VirtualIpDown");
+  type === "KernelArgumentSet";
 
 /** Whether a node lacks a resource, such as a GPU, that its change may have removed on purpose. */
 export const isRemovedResource = ({ type, reason }: Condition) =>

@@ -2,7 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { findWorkingProbes } from "../../../lib/rollout/probes/cluster.ts";
-import { allProbes, findRequiredProbes } from "../../../lib/rollout/probes/probes.ts";
+import { findRequiredProbes } from "../../../lib/rollout/probes/probes.ts";
+import { allProbes } from "../../../lib/rollout/probes/result.ts";
 import type { Simulation } from "../simulation.ts";
 import { answerOf, declaredNode, ignoreCalls } from "../support/decisions.ts";
 import { smallCluster } from "../support/helpers.ts";

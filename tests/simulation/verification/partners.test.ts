@@ -5,6 +5,7 @@ import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { cordonLabel } from "../../../lib/rollout/model/node-state.ts";
 import { sleep } from "../../../lib/rollout/model/wait.ts";
 import { runProbes } from "../../../lib/rollout/probes/probes.ts";
+import { toCondition } from "../../../lib/rollout/probes/result.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
 import type { Json } from "../model/machine-config.ts";
 import { noAnswer } from "../model/process.ts";
@@ -22,7 +23,7 @@ async function probe(sim: Simulation, config = "", overrides: Partial<Overrides>
       "PodReachable",
     ]),
   );
-  return result;
+  return result && toCondition(result);
 }
 
 /** Calls `onPod` with the spec of each test pod that is about to be created. */

@@ -111,11 +111,6 @@ test.each([
   ["ControllerHealthy", "k8s.RenderConfigsStaticPodController", "Failing", fails],
   ["ServiceRunning", "ext-ups", "Unconfigured", passes],
   ["ServiceRunning", "ext-ups", "Waiting", fails],
-  ["PodStarts", "pod-start", "Refused", passes],
-  ["PodStarts", "pod-start", "RequestFailed", fails],
-  ["KubeletAnswers", "kubelet-api", "Refused", fails],
-  ["EndpointAnswers", "endpoint", "NoAnswer", passes],
-  ["EndpointAnswers", "endpoint", "VirtualIpDown", fails],
 ] as const)("with %s of %s at %s, a new node %s, and any other fails", (...row) => {
   const [type, part, reason, expected] = row;
   const faults = [nodeFault("n1", type, part, reason)];

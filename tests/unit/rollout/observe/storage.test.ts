@@ -131,7 +131,7 @@ const listPinned = async () => [];
 test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
   const blockers = (objects: Objects) =>
     findDrainBlockers(apiWith(objects), "w1", {
-      hasRoom: true,
+      kind: "full",
       evicted: [pod("w1")],
       staying: [],
       listPinned,
@@ -148,7 +148,7 @@ test("the pooler of a database with one instance blocks no drain", async () => {
   const pooler = { ...pod("w1"), metadata: { name: "pg-rw-1", namespace: "ns", labels } };
   expect(
     await findDrainBlockers(apiWith(postgres(1, 1)), "w1", {
-      hasRoom: true,
+      kind: "full",
       evicted: [pooler],
       staying: [],
       listPinned,
@@ -165,7 +165,7 @@ describe("the node with a Longhorn volume's last replica", () => {
       replicas: [{ spec: { volumeName: "a", nodeID: "w1", healthyAt: now } }],
     };
     return findDrainBlockers(apiWith(objects), "w1", {
-      hasRoom: true,
+      kind: "full",
       evicted: [],
       staying: [],
       listPinned,
@@ -214,7 +214,7 @@ describe("a Longhorn replica that the drain policy evicts", () => {
       replicas: holders.map((nodeID) => ({ spec: { volumeName: "a", nodeID, healthyAt: now } })),
       nodes: [...holders.map((name) => node(name)), ...(more.nodes ?? [])],
     };
-    const pods = { hasRoom: true, evicted: [], staying: [], listPinned };
+    const pods = { kind: "full" as const, evicted: [], staying: [], listPinned };
     return (await findDrainBlockers(apiWith(objects), "w1", pods)).map(({ remedy }) => remedy);
   }
 

@@ -1,0 +1,130 @@
+/** What a probe can show, and what each result means at each point of a rollout. */
+
+import type { Condition, ConditionType, ProbeType } from "../model/conditions.ts";
+import { condition, nodeSubject } from "../model/conditions.ts";
+
+/** Why a probe has not passed. The component's own `error` may quote a secret. */
+// biome-ignore format: a table
+export type Problem = { readonly message: string; readonly error?: string } & (
+  | { kind: "failed"; reason: string }       // The probe has run, and what it tests does not work.
+  | { kind: "inconclusive"; reason: string } // What it needs has failed: its pod, or a host outside.
+  | { kind: "refused" }                      // The API server has refused its pod.
+  | { kind: "unanswered" }                   // One of phoebe's own requests has failed.
+  | { kind: "overdue" }                      // Its pod has given no result in time.
+  | { kind: "no-room"; resource: string }    // The node lacks `pods`, `cpu` or `memory` for its pod.
+  | { kind: "no-partner" }                   // No other node has room for the pod that it calls.
+);
+export const passed = { kind: "passed" } as const;
+export type Outcome = typeof passed | Problem;
+export const failed = (reason: string, message: string, error?: string) =>
+  ({ kind: "failed", reason, message, error }) as const;
+
+/** The outcome of one probe on one node. A probe that does not apply to the node has no result. */
+export type ProbeResult = Outcome & { readonly hostname: string; readonly type: ProbeType };
+
+/** What a result means. The first four apply before a change, and the others mostly after it. */
+// biome-ignore format: a table
+type Meaning =
+  | "required"  // The probe has to pass after a change. No other probe can stop a rollout.
+  | "undecided" // The probe runs again before the node's own change.
+  | "skipped"   // A warning. The probe stays off, until a repair or a release turns it on again.
+  | "ignored"   // Like `skipped`, without the warning.
+  | "ok"
+  | "fails"     // The probe is repeated. Unless it passes in time, the run stops.
+  | "warns"     // A warning with the probe's error.
+  | "untested"; // A warning that the node is not fully tested, as is usual beside a drained node.
+
+/** What is known about the probes, besides their latest results. */
+interface Known {
+  /** Before the rollout: the probes that have passed on any node. */
+  readonly passedAnywhere?: readonly ConditionType[];
+  /** The node's required probes. By default, all that have run. */
+  readonly required?: readonly ConditionType[];
+  /** Whether a probe has already failed since the change. */
+  readonly hasFailed?: (probe: Condition) => boolean;
+  /** Whether an override accepts a probe's failure. */
+  readonly isAccepted?: (probe: Condition) => boolean;
+}
+
+type Cell = Meaning | ((probe: Condition, known: Known) => Meaning);
+/** One node whose pods hang must not halt every rollout. If all are slow, something is tested. */
+const ifAllSlow: Cell = ({ type }, { passedAnywhere }) =>
+  passedAnywhere?.includes(type) ? "undecided" : "required";
+/** A full node has room after its drain, so it has to pass what another node has passed. */
+const ifOthersPass: Cell = ({ type }, { passedAnywhere }) =>
+  passedAnywhere?.includes(type) ? "required" : "undecided";
+/** A full node has to start a pod, so that a change which lowers its capacity shows (room.ts). */
+const ifPodStart: Cell = ({ type }) => (type === "PodStarts" ? "required" : "untested");
+/** A probe does not stop failing because it cannot run again. */
+const unlessFailed: Cell = (probe, { hasFailed }) => (hasFailed?.(probe) ? "fails" : "untested");
+/** Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app. */
+const unlessEndpoint: Cell = ({ type, reason }) =>
+  type === "EndpointAnswers" && reason !== "VirtualIpDown" ? "warns" : "fails";
+
+// biome-ignore format: a table
+const moments = [
+  "beforeRollout", // On all nodes, before the first change that may affect a service.
+  "beforeNode",    // Before one node's change, for its undecided probes.
+  "afterNode",     // In that node's verification, for its required probes. A failure fails the node.
+  "afterRelease",  // On all nodes, also after Kubernetes or the last node. A failure halts.
+  "newNode",       // In its verification (`probesAfter`), and for warnings in `probeNewNodes`.
+] as const;
+
+// biome-ignore format: a table
+const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]> = {
+  //             beforeRollout  beforeNode  afterNode     afterRelease  newNode
+  passed:       ["required",    "required", "ok",         "ok",         "ok"],
+  failed:       ["skipped",     "skipped",  "fails",      "fails",      unlessEndpoint],
+  inconclusive: ["skipped",     "skipped",  "fails",      "fails",      "fails"],
+  refused:      ["skipped",     "skipped",  "fails",      "fails",      "warns"],
+  unanswered:   ["undecided",   "skipped",  "fails",      "fails",      "fails"],
+  overdue:      [ifAllSlow,     "required", "fails",      "fails",      "fails"],
+  "no-room":    [ifOthersPass,  ifPodStart, unlessFailed, unlessFailed, unlessFailed],
+  "no-partner": ["required",    "untested", unlessFailed, unlessFailed, unlessFailed],
+};
+
+/** Whether a probe fails by design in some clusters, such as air-gapped ones. */
+export const isOptional = (type: ProbeType) => type === "EgressWorks";
+
+/** Groups results by their meaning, which is the table's, with three exceptions. */
+export function judge(
+  results: readonly ProbeResult[],
+  moment: (typeof moments)[number],
+  known: Known = {},
+) {
+  return Object.groupBy(results, (result): Meaning => {
+    const { kind, type } = result;
+    if (kind !== "passed" && isOptional(type) && moment.startsWith("before")) return "ignored";
+    const cell = meanings[kind][moments.indexOf(moment)] as Cell;
+    const meaning = typeof cell === "function" ? cell(toCondition(result), known) : cell;
+    if (meaning !== "fails") return meaning;
+    if (known.required && !known.required.includes(type)) return "skipped";
+    return known.isAccepted?.(toCondition(result)) ? "warns" : "fails";
+  });
+}
+
+/** Whether a result is evidence of a failure. A pod that is too slow has failed to start. */
+export const showsFailure = ({ kind, type }: ProbeResult) =>
+  kind === "failed" || (kind === "overdue" && type === "PodStarts");
+
+/** The name of each probe in messages and overrides. Results are reported in this order. */
+export const probeNames: Record<ProbeType, string> = {
+  PodStarts: "pod-start",
+  ImagePulls: "image-pull",
+  KubeletAnswers: "kubelet-api",
+  PodReachable: "pod-network",
+  NamesResolve: "cluster-dns",
+  EgressWorks: "egress",
+  TimeServerAnswers: "time-server",
+  EndpointAnswers: "endpoint",
+};
+export const allProbes = Object.keys(probeNames) as readonly ProbeType[];
+
+/** Turns a result into a condition, for the code that compares and reports all kinds of health. */
+export function toCondition(result: ProbeResult) {
+  const subject = nodeSubject(result, probeNames[result.type]);
+  if (result.kind === "passed") return condition(subject, result.type);
+  const ofKind = result.kind === "unanswered" ? "RequestFailed" : result.kind;
+  const status = showsFailure(result) ? undefined : "Unknown";
+  return condition(subject, result.type, { reason: ofKind, ...result, status });
+}
