@@ -10,8 +10,12 @@ const root = join(import.meta.dirname, "..");
  */
 export function writePages(target: string): void {
   rmSync(target, { recursive: true, force: true });
-  for (const path of ["README.md", "CHANGELOG.md", "docs"])
+  for (const path of ["CHANGELOG.md", "docs"])
     cpSync(join(root, path), join(target, path), { recursive: true });
+  // The site has no source code, so the README's links to it become paths.
+  const readme = readFileSync(join(root, "README.md"), "utf8");
+  const linkToCode = /\[`[^`]+`\]\(((?:lib|tests)\/.+?)\)/g;
+  writeFileSync(join(target, "README.md"), readme.replace(linkToCode, "`$1`"));
 
   writeFileSync(join(target, "LICENSE.md"), `# License\n\n${codeBlock(join(root, "LICENSE"))}`);
   for (const folder of globSync("docs/examples/*", { cwd: root }))
