@@ -253,7 +253,7 @@ test.each([
   ["w4",   ["w2"],        []],
   ["w3",   ["w4"],        []],
   ["w3",   ["w1"],        ["Going back on w1 has not repaired"]],
-])("a revert that has undone w1, but not w2 and w3, and that storage stops at %s with failed copies on %j, advises %j", (next, failedOn, texts) => {
+])("after w1's undo, %s with failed copies on %j gets the advice %j", (next, failedOn, texts) => {
   const baseline = baselineWith(...["w1", "w2", "w3"].map(editOf), undoOf("w1"));
   expect(adviseRevert(next, failedOn, baseline)).toEqual(
     texts.map((text) => expect.objectContaining({ instruction: expect.stringContaining(text) })),
@@ -286,7 +286,8 @@ describe("the advice to go back", () => {
   ])("becomes, if %s: %j", (_, expected, changes, fields) => {
     const stop: Stop = { code: "halted", remedies: [goBack], ...fields };
     const remedies = [{ action: "wait" } as const, ...(stop.remedies ?? [])];
-    const advice = withoutRepeatedUndo(contextWith(allowed), baselineWith(...changes), { ...stop, remedies });
+    const baseline = baselineWith(...changes);
+    const advice = withoutRepeatedUndo(contextWith(allowed), baseline, { ...stop, remedies });
     expect(actionsOf(advice)).toEqual(["wait", ...expected]);
   });
 });

@@ -606,7 +606,7 @@ describe("after the upgrade of w1, but not of w2", () => {
   });
 });
 
-test("a changed release's new revision that fails points at the rollout, until the last comparison", () => {
+test("a release's failing update points at the rollout, until the last comparison", () => {
   const baseline = {
     ...baselineOf({ pods: [up] }),
     releases: [{ name: "apps/web", templates: [] }],
