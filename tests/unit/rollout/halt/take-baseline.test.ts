@@ -5,7 +5,12 @@ import {
   findRegressions,
   findWorsened,
 } from "../../../../lib/rollout/halt/regressions.ts";
-import { baselineFor, refreshBaseline } from "../../../../lib/rollout/halt/take-baseline.ts";
+import {
+  baselineFor,
+  currentProbesIn,
+  isBaselineDue,
+  refreshBaseline,
+} from "../../../../lib/rollout/halt/take-baseline.ts";
 import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
 import { asKnownFault, type Condition } from "../../../../lib/rollout/model/conditions.ts";
 import {
@@ -40,6 +45,26 @@ describe("a stored baseline", () => {
     const health = healthOf({ readAt: now + 30 * 86_400, faults: [ups], unverified });
     expect(baselineFor(stored, health).faults.length > 0 ? "replaced" : "kept").toBe(expected);
   });
+});
+
+test.each([
+  [599, false, true],
+  [600, false, false],
+  [600, true, true],
+])(
+  "the probes' results from %i s ago (the rollout has begun: %s) are current: %s",
+  (age, hasDisrupted, expected) => {
+    const known = {
+      probes: { w1: ["PodStarts"] },
+      failedProbes: { w1: { NamesResolve: "" } },
+    } as const;
+    const stored = { ...baselineFor(undefined, healthOf()), ...known, hasDisrupted };
+    expect(currentProbesIn(stored, now + age)).toEqual(expected ? known : undefined);
+  },
+);
+
+test("a baseline is due if none is stored, even beside an unverified node", () => {
+  expect(isBaselineDue(undefined, healthOf({ unverified: ["w1"] }))).toBe(true);
 });
 
 test("a new baseline has the faults and restarting services, except an unverified node's", () => {
