@@ -53,7 +53,7 @@ const ifAllSlow: Cell = ({ type }, { passedAnywhere }) =>
 /** A full node has room after its drain, so it has to pass what another node has passed. */
 const ifOthersPass: Cell = ({ type }, { passedAnywhere }) =>
   passedAnywhere?.includes(type) ? "required" : "undecided";
-/** A full node has to start a pod, so that a change which lowers its capacity shows (room.ts). */
+/** A full node has to start a pod, so that a change which lowers its capacity shows. */
 const ifPodStart: Cell = ({ type }) => (type === "PodStarts" ? "required" : "untested");
 /** A probe does not stop failing because it cannot run again. */
 const unlessFailed: Cell = (probe, { hasFailed }) => (hasFailed?.(probe) ? "fails" : "untested");

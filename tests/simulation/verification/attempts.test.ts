@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { findWorkingProbes } from "../../../lib/rollout/probes/cluster.ts";
-import { findRequiredProbes } from "../../../lib/rollout/probes/probes.ts";
+import { findRequiredProbes } from "../../../lib/rollout/probes/required.ts";
 import { allProbes } from "../../../lib/rollout/probes/result.ts";
 import type { Simulation } from "../simulation.ts";
 import { answerOf, declaredNode, ignoreCalls } from "../support/decisions.ts";
