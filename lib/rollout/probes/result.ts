@@ -7,7 +7,7 @@ import { condition, nodeSubject } from "../model/conditions.ts";
 // biome-ignore format: a table
 export type Problem = { readonly message: string; readonly error?: string } & (
   | { kind: "failed"; reason: string }       // The probe has run, and what it tests does not work.
-  | { kind: "inconclusive"; reason: string } // What it needs has failed: its pod, or a host outside.
+  | { kind: "inconclusive"; reason: string } // Its pod cannot start, or a host outside is down.
   | { kind: "refused" }                      // The API server has refused its pod.
   | { kind: "unanswered" }                   // One of phoebe's own requests has failed.
   | { kind: "overdue" }                      // Its pod has given no result in time.
@@ -22,17 +22,17 @@ export const failed = (reason: string, message: string, error?: string) =>
 /** The outcome of one probe on one node. A probe that does not apply to the node has no result. */
 export type ProbeResult = Outcome & { readonly hostname: string; readonly type: ProbeType };
 
-/** What a result means. The first four apply before a change, and the others mostly after it. */
+/** What a result means: before a change in the first four cases, and after it in the others. */
 // biome-ignore format: a table
 type Meaning =
-  | "required"  // The probe has to pass after a change. No other probe can stop a rollout.
+  | "required"  // The probe runs after a change, and must not fail. No other can stop a rollout.
   | "undecided" // The probe runs again before the node's own change.
-  | "skipped"   // A warning. The probe stays off, until a repair or a release turns it on again.
-  | "ignored"   // Like `skipped`, without the warning.
+  | "skipped"   // Not required, with a warning. It is tried again only for a repair or a release.
+  | "ignored"   // Not required, without a warning.
   | "ok"
   | "fails"     // The probe is repeated. Unless it passes in time, the run stops.
-  | "warns"     // A warning with the probe's error.
-  | "untested"; // A warning that the node is not fully tested, as is usual beside a drained node.
+  | "warns"     // The run goes on, with a warning that quotes the probe's error.
+  | "untested"; // The run goes on, and warns that the node is not fully tested.
 
 /** What is known about the probes, besides their latest results. */
 interface Known {
@@ -47,13 +47,13 @@ interface Known {
 }
 
 type Cell = Meaning | ((probe: Condition, known: Known) => Meaning);
-/** One node whose pods hang must not halt every rollout. If all are slow, something is tested. */
+/** A slow node may recover before its turn. If all nodes are slow, nothing else would be tested. */
 const ifAllSlow: Cell = ({ type }, { passedAnywhere }) =>
   passedAnywhere?.includes(type) ? "undecided" : "required";
-/** A full node has room after its drain, so it has to pass what another node has passed. */
+/** A full node usually has room after its drain, and can then pass what another node has passed. */
 const ifOthersPass: Cell = ({ type }, { passedAnywhere }) =>
   passedAnywhere?.includes(type) ? "required" : "undecided";
-/** A full node has to start a pod, so that a change which lowers its capacity shows. */
+/** A full node tries to start a pod, which fails if its change took the room (`blameLostRoom`). */
 const ifPodStart: Cell = ({ type }) => (type === "PodStarts" ? "required" : "untested");
 /** A probe does not stop failing because it cannot run again. */
 const unlessFailed: Cell = (probe, { hasFailed }) => (hasFailed?.(probe) ? "fails" : "untested");
@@ -67,7 +67,7 @@ const moments = [
   "beforeNode",    // Before one node's change, for its undecided probes.
   "afterNode",     // In that node's verification, for its required probes. A failure fails the node.
   "afterRelease",  // On all nodes, also after Kubernetes or the last node. A failure halts.
-  "newNode",       // In its verification (`probesAfter`), and for warnings in `probeNewNodes`.
+  "newNode",       // A failed pod-start or endpoint fails it. Its network's probes end in warnings.
 ] as const;
 
 // biome-ignore format: a table
@@ -86,7 +86,7 @@ const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]>
 /** Whether a probe fails by design in some clusters, such as air-gapped ones. */
 export const isOptional = (type: ProbeType) => type === "EgressWorks";
 
-/** Groups results by their meaning, which is the table's, with three exceptions. */
+/** Groups results by their meaning. Being optional, not required or accepted overrules the table. */
 export function judge(
   results: readonly ProbeResult[],
   moment: (typeof moments)[number],
