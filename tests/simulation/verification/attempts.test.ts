@@ -2,8 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { findWorkingProbes } from "../../../lib/rollout/probes/cluster.ts";
-import { findRequiredProbes } from "../../../lib/rollout/probes/required.ts";
+import { findRequiredProbes, tryProbes } from "../../../lib/rollout/probes/required.ts";
 import { allProbes } from "../../../lib/rollout/probes/result.ts";
+import { noAnswer } from "../model/process.ts";
 import type { Simulation } from "../simulation.ts";
 import { answerOf, declaredNode, ignoreCalls } from "../support/decisions.ts";
 import { smallCluster } from "../support/helpers.ts";
@@ -60,4 +61,50 @@ describe("the baseline's probes", () => {
     arrange(sim);
     expect(Object.keys((await probeW1(sim)).failedProbes?.w1 ?? {})).toEqual(failed);
   });
+});
+
+describe("a probe stays required", () => {
+  function requiredOfW1(sim: Simulation, earlier = {}) {
+    const probed = { node: declaredNode(sim, "w1"), config: "", peers: [], isReady: true };
+    return answerOf(sim, (context) => findRequiredProbes(context, probed, earlier));
+  }
+
+  test("if it fails in two different ways, and then passes", async () => {
+    const sim = await smallCluster();
+    Object.assign(sim.cluster.probePods, { failedLookupPulls: 1, lostLookups: 2 });
+    expect(await requiredOfW1(sim, { required: allButDns })).toContain("NamesResolve");
+    expect(sim.cluster.probePods.created).toHaveLength(3);
+  });
+
+  test("if its pods are slow, and only the last attempt waits long enough", async () => {
+    const sim = await smallCluster();
+    sim.machine("w1").podStartSeconds = 100;
+    const probed = { node: declaredNode(sim, "w1"), config: "", peers: [] };
+    const results = await answerOf(sim, (context) =>
+      tryProbes(context, probed, { required: allButDns }),
+    );
+    expect(results).toMatchObject([{ kind: "passed" }]);
+    expect(sim.cluster.probePods.created).toHaveLength(3);
+  });
+
+  test("if no request for it is answered until its three attempts are over", async () => {
+    const sim = await smallCluster();
+    let requests = 0;
+    sim.onEveryCall((call) => {
+      if (call.startsWith("timeServerError") && ++requests <= 3) throw noAnswer;
+    });
+    const { probes } = await answerOf(sim, (context) =>
+      findWorkingProbes(context, [declaredNode(sim, "w1")]),
+    );
+    expect(probes?.w1).toEqual([...new Set(probes?.w1)]);
+    expect(probes?.w1).toContain("TimeServerAnswers");
+  });
+});
+
+test("the egress probe is not tried again once the node has other required probes", async () => {
+  const sim = await smallCluster();
+  const required = allProbes.filter((type) => type !== "EgressWorks");
+  const probed = { node: declaredNode(sim, "w1"), config: "", peers: [] };
+  await answerOf(sim, (context) => tryProbes(context, probed, { required }));
+  expect(sim.cluster.probePods.created).toEqual([]);
 });

@@ -1,10 +1,10 @@
 /** The decisions of one probe of the pod network: its partners, its witnesses and its servers. */
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { cordonLabel } from "../../../lib/rollout/model/node-state.ts";
 import { sleep } from "../../../lib/rollout/model/wait.ts";
-import { runProbes } from "../../../lib/rollout/probes/probes.ts";
+import { podSeconds, runProbes } from "../../../lib/rollout/probes/probes.ts";
 import { toCondition } from "../../../lib/rollout/probes/result.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
 import type { Json } from "../model/machine-config.ts";
@@ -169,3 +169,40 @@ test.each([
     expect(sim.cluster.probePods.created.filter((name) => name === "c1")).toHaveLength(count);
   },
 );
+
+test("a node's partners have both roles, even if two of its own role precede it", async () => {
+  const sim = await smallCluster({ workers: 3 });
+  const probed = { node: declaredNode(sim, "w3"), config: "", peers: sim.stack.declare().nodes };
+  await answerOf(sim, (context) => runProbes(context, probed, ["PodReachable"]));
+  expect(sim.cluster.probePods.created).toEqual(["w2", "c1", "w3"]);
+});
+
+test("a shared server stays until the last of its clients has finished", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  const peers = [declaredNode(sim, "c1")];
+  sim.machine("w1").podStartSeconds = 30;
+  const results = await answerOf(sim, (context) => {
+    const probeOf = (hostname: string) =>
+      runProbes(context, { node: declaredNode(sim, hostname), config: "", peers }, [
+        "PodReachable",
+      ]);
+    return Promise.all(["w1", "w2"].map(probeOf));
+  });
+  expect(results.flat()).toMatchObject([{ kind: "passed" }, { kind: "passed" }]);
+});
+
+test("a server's Service leads to its pod, which outlives its clients and has no token", async () => {
+  const sim = await smallCluster();
+  const write = vi.spyOn(sim.cluster.probePods, "write");
+  await probe(sim);
+  const bodyOf = (kind: string) => write.mock.calls.find(([, path]) => path.endsWith(kind))?.[2];
+  const service = write.mock.results.find(({ value }) => value.spec?.clusterIP)?.value;
+  expect(service.spec).toMatchObject({ ipFamilies: ["IPv4"], ports: [{ port: 8080 }] });
+  expect(bodyOf("/endpointslices")).toMatchObject({
+    metadata: { labels: { "kubernetes.io/service-name": service.metadata.name } },
+    endpoints: [{ addresses: ["172.16.0.9"], conditions: { ready: true } }],
+  });
+  expect(bodyOf("/pods").spec.automountServiceAccountToken).toBe(false);
+  // A client may begin ten seconds after the server, and waits for the server and for its own pod.
+  expect(bodyOf("/pods").spec.activeDeadlineSeconds).toBeGreaterThan(10 + 2 * podSeconds.usual);
+});

@@ -222,3 +222,24 @@ test.each([0, 1])(
     expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"] }]);
   },
 );
+
+test.each([
+  ["lower", { pods: 999 }, ["failed", "inconclusive"]],
+  ["unknown", {}, ["no-room", "no-room"]],
+])(
+  "a full node whose capacity, compared with before, is %s: %j gives %j",
+  async (_, before, kinds) => {
+    const sim = await smallCluster();
+    fill(sim, "w1");
+    const probed = {
+      node: declaredNode(sim, "w1"),
+      config: "",
+      peers: [],
+      allocatableBefore: before,
+    };
+    const results = await answerOf(sim, (context) =>
+      runProbes(context, probed, ["PodStarts", "NamesResolve"]),
+    );
+    expect(results.map(({ kind }) => kind)).toEqual(kinds);
+  },
+);

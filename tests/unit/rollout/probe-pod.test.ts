@@ -6,6 +6,7 @@ import {
   askAnyServer,
   judgeLogError,
   judgeStart,
+  pauseContainer,
   problemOfError,
 } from "../../../lib/rollout/probes/probe-pod.ts";
 import type { Outcome, Problem } from "../../../lib/rollout/probes/result.ts";
@@ -83,4 +84,20 @@ test("each container of a pod is judged by its own status and events", () => {
   const pull = { reason: "Pulling", involvedObject: { fieldPath: "spec.containers{probe}" } };
   expect(judgeStart("network", status, [], false)).toBeUndefined();
   expect(judgeStart("network", creating, [pull], true)?.start?.kind).toBe("overdue");
+});
+
+test("a kubelet without a serving certificate is told apart from one that is unreachable", () => {
+  const error = 'Get "https://192.0.2.7:10250/logs": remote error: tls: internal error';
+  expect(judgeLogError(new ApiError(500, error))).toMatchObject({
+    reason: "NoCertificate",
+    error: "remote error: tls: internal error",
+  });
+});
+
+test.each([
+  ["registry.k8s.io/pause:3.9", "registry.k8s.io/pause:3.9"],
+  ["evil.example/pause:3.9", "registry.k8s.io/pause:3.10.1"],
+  [undefined, "registry.k8s.io/pause:3.10.1"],
+])("a node with the sandbox image %s is tested with %s, which exits", (sandboxImage, image) => {
+  expect(pauseContainer(sandboxImage, true)).toMatchObject({ image, args: ["-v"] });
 });
