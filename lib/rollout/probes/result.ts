@@ -22,17 +22,17 @@ export const failed = (reason: string, message: string, error?: string) =>
 /** The outcome of one probe on one node. A probe that does not apply to the node has no result. */
 export type ProbeResult = Outcome & { readonly hostname: string; readonly type: ProbeType };
 
-/** What a result means: before a change in the first four cases, and after it in the others. */
+/** What a result means. Before a change, it decides whether the probe is required afterwards. */
 // biome-ignore format: a table
 type Meaning =
-  | "required"  // The probe runs after a change, and must not fail. No other can stop a rollout.
+  | "required"  // The probe runs after a change. Only a required probe can stop a rollout.
   | "undecided" // The probe runs again before the node's own change.
   | "skipped"   // Not required, with a warning. It is tried again only for a repair or a release.
   | "ignored"   // Not required, without a warning.
   | "ok"
   | "fails"     // The probe is repeated. Unless it passes in time, the run stops.
   | "warns"     // The run goes on, with a warning that quotes the probe's error.
-  | "untested"; // The run goes on, and warns that the node is not fully tested.
+  | "untested"; // The probe decides nothing, and a warning calls the node not fully tested.
 
 /** What is known about the probes, besides their latest results. */
 interface Known {
@@ -40,7 +40,7 @@ interface Known {
   readonly passedAnywhere?: readonly ConditionType[];
   /** The node's required probes. By default, all that have run. */
   readonly required?: readonly ConditionType[];
-  /** Whether a probe has already failed since the change. */
+  /** Whether a probe's failure stands in the baseline. A verification keeps its own failures. */
   readonly hasFailed?: (probe: Condition) => boolean;
   /** Whether an override accepts a probe's failure. */
   readonly isAccepted?: (probe: Condition) => boolean;
@@ -55,7 +55,7 @@ const ifOthersPass: Cell = ({ type }, { passedAnywhere }) =>
   passedAnywhere?.includes(type) ? "required" : "undecided";
 /** A full node tries to start a pod, which fails if its change took the room (`blameLostRoom`). */
 const ifPodStart: Cell = ({ type }) => (type === "PodStarts" ? "required" : "untested");
-/** A probe does not stop failing because it cannot run again. */
+/** A probe that has failed keeps failing while it has no room to run again. */
 const unlessFailed: Cell = (probe, { hasFailed }) => (hasFailed?.(probe) ? "fails" : "untested");
 /** Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app. */
 const unlessEndpoint: Cell = ({ type, reason }) =>
@@ -66,8 +66,9 @@ const moments = [
   "beforeRollout", // On all nodes, before the first change that may affect a service.
   "beforeNode",    // Before one node's change, for its undecided probes.
   "afterNode",     // In that node's verification, for its required probes. A failure fails the node.
-  "afterRelease",  // On all nodes, also after Kubernetes or the last node. A failure halts.
-  "newNode",       // A failed pod-start or endpoint fails it. Its network's probes end in warnings.
+  "afterRelease",  // On all nodes, also after Kubernetes or the last node. A failure halts, except
+                   // for an outage of a service outside after the last node (`isOutsideOutage`).
+  "newNode",       // Only pod-start and endpoint can fail it. `probeNewNodes` warns of the others.
 ] as const;
 
 // biome-ignore format: a table
