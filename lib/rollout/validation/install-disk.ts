@@ -26,7 +26,11 @@ export function checkInstallDisk(
   disks: InstallDisks | undefined,
 ): Finding[] {
   if (!disks) return [];
-  if (disks.talosOn) return checkExisting(node, address, disks.talosOn, disks);
+  if (disks.talosOn)
+    return [
+      ...checkExisting(node, address, disks.talosOn, disks),
+      ...warnOfUnfinished(node, address, disks.talosOn, disks),
+    ];
 
   const { installDisk } = node;
   // The whole config selects `selected`, and `installDisk` alone selects `declared`.
@@ -85,6 +89,32 @@ function checkExisting(
       command(
         `Otherwise remove that disk, or erase it (${wipe}), and boot the machine from an ISO ` +
           "image, the network or the declared disk.",
+      ),
+    ),
+  ];
+}
+
+/**
+ * Warns if the installer may not have finished on the disk of a node that is installed again. Talos
+ * would take that disk as installed, and run from the medium. The installer writes META last, but
+ * that is no proof: META is also blank on a disk that was written from a disk image.
+ */
+function warnOfUnfinished(
+  { generation }: NodeSpec,
+  address: string,
+  talosOn: string,
+  { volumes }: InstallDisks,
+): Finding[] {
+  const meta = volumes.find(({ parent, label }) => parent === talosOn && label === "META");
+  if (generation === 1 || !meta || meta.format) return [];
+  const wipe = wipeCommand(address, talosOn.slice("/dev/".length));
+  return [
+    warning(
+      `the installation of Talos on ${talosOn} looks unfinished. Talos would not repeat it, and ` +
+        "the machine could not boot from that disk",
+      command(
+        "Unless you have written a disk image to it, erase the disk first " +
+          `(${wipe}), and power-cycle the machine.`,
       ),
     ),
   ];

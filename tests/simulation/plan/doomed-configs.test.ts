@@ -50,6 +50,21 @@ describe("the install disk", () => {
     });
   });
 
+  // Seen on real Talos: mkfs.xfs marks BOOT as formatted before it has copied the kernel.
+  test.each([
+    ["an installation that lost power", 2, undefined, true],
+    ["a finished installation", 2, "talosmeta", false],
+    ["a new node's disk image", 1, undefined, false],
+  ])("%s, in generation %i with META %s, looks unfinished: %s", async (_, generation, type, warns) => {
+    const sim = new Simulation({ controlPlane: 1 });
+    sim.preinstallTalos("c1", "v1.14.1");
+    const meta = sim.machine("c1").disks.find("META")?.partition;
+    if (meta && !type) meta.filesystem = undefined;
+    sim.stack.node("c1").generation = generation;
+    const text = await findingsOf(sim);
+    expect(/looks unfinished.*wipe disk sda --insecure/s.test(text)).toBe(warns);
+  });
+
   test("the step checks that again", async () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.after("blockDevices", () => {
