@@ -56,6 +56,12 @@ test.each([
   },
 );
 
+test("a worker reboots without waiting for test pods, which its kubelet would not see", async () => {
+  const sim = await clusterWithoutQuorum();
+  await expectSuccess(sim, sim.restore());
+  expect(sim.machine("w1").bootedAt - sim.cluster.restoredAt).toBeLessThan(180);
+});
+
 test("a replacement machine that does not fit its image is refused before any wipe", async () => {
   const sim = await clusterWithoutQuorum();
   rewriteTalos("machineFacts", (facts) => ({ ...facts, platform: "nocloud" }));
