@@ -94,6 +94,9 @@ function checkExisting(
   ];
 }
 
+/** The partitions that the installer creates. Talos adds all others when it runs. */
+const installerPartitions = ["EFI", "BIOS", "BOOT", "META"];
+
 /**
  * Warns if the installer may not have finished on the disk of a node that is installed again. Talos
  * would take that disk as installed, and run from the medium. The installer writes META last, but
@@ -105,16 +108,18 @@ function warnOfUnfinished(
   talosOn: string,
   { volumes }: InstallDisks,
 ): Finding[] {
-  const meta = volumes.find(({ parent, label }) => parent === talosOn && label === "META");
-  if (generation === 1 || !meta || meta.format) return [];
+  const partitions = volumes.filter(({ parent }) => parent === talosOn);
+  const isUnused = partitions.every(({ label = "" }) => installerPartitions.includes(label));
+  const hasBlankMeta = partitions.some(({ label, format }) => label === "META" && !format);
+  if (generation === 1 || !isUnused || !hasBlankMeta) return [];
   const wipe = wipeCommand(address, talosOn.slice("/dev/".length));
   return [
     warning(
       `the installation of Talos on ${talosOn} looks unfinished. Talos would not repeat it, and ` +
         "the machine could not boot from that disk",
       command(
-        "Unless you have written a disk image to it, erase the disk first " +
-          `(${wipe}), and power-cycle the machine.`,
+        "Unless the machine boots from a disk image, as in a cloud or from an SD card, erase the " +
+          `disk first (${wipe}), and boot from the ISO again.`,
       ),
     ),
   ];

@@ -55,14 +55,27 @@ describe("the install disk", () => {
     ["an installation that lost power", 2, undefined, true],
     ["a finished installation", 2, "talosmeta", false],
     ["a new node's disk image", 1, undefined, false],
-  ])("%s, in generation %i with META %s, looks unfinished: %s", async (_, generation, type, warns) => {
+  ])(
+    "%s, in generation %i with META %s, looks unfinished: %s",
+    async (_, generation, type, warns) => {
+      const sim = new Simulation({ controlPlane: 1 });
+      sim.preinstallTalos("c1", "v1.14.1");
+      const meta = sim.machine("c1").disks.find("META")?.partition;
+      if (meta && !type) meta.filesystem = undefined;
+      sim.stack.node("c1").generation = generation;
+      const text = await findingsOf(sim);
+      expect(/looks unfinished.*wipe disk sda --insecure/s.test(text)).toBe(warns);
+    },
+  );
+
+  test("a disk with another partition never looks unfinished, so no wipe is advised", async () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.preinstallTalos("c1", "v1.14.1");
-    const meta = sim.machine("c1").disks.find("META")?.partition;
-    if (meta && !type) meta.filesystem = undefined;
-    sim.stack.node("c1").generation = generation;
-    const text = await findingsOf(sim);
-    expect(/looks unfinished.*wipe disk sda --insecure/s.test(text)).toBe(warns);
+    const { disks } = sim.machine("c1");
+    Object.assign(disks.find("META")?.partition ?? {}, { filesystem: undefined });
+    disks.addPartition(disks.get("system"), 8e9, "u-photos");
+    sim.stack.node("c1").generation = 2;
+    expect(await findingsOf(sim)).not.toContain("looks unfinished");
   });
 
   test("the step checks that again", async () => {
