@@ -1,6 +1,6 @@
 /** Two runs move a node: the first adds the new address, and the second drops the old one. */
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { virtualIp } from "../model/machine-config.ts";
 import { Simulation } from "../simulation.ts";
 import {
@@ -67,6 +67,35 @@ test("a lower address needs the override in the first run, and a reboot in the s
   declare(sim, "c2", "192.0.2.5");
   expect(disruptionsOf(await converge(sim))).toEqual(["drain c2", "reboot c2"]);
   await expectSettled(sim);
+});
+
+describe("a lower address for a control plane node with both filters", () => {
+  const filters = [kubeletIn("192.0.2.0/24"), etcdIn("192.0.2.0/24")];
+  async function withSecondAddress() {
+    const sim = await smallCluster({ controlPlane: 3 });
+    sim.stack.node("c2").patches = [...filters];
+    await converge(sim);
+    declare(sim, "c2", "192.0.2.12", "192.0.2.5");
+    sim.stack.node("c2").patches.push(...filters);
+    return sim;
+  }
+
+  test("stops the first run if the kubelet takes it, because etcd does not listen there", async () => {
+    const sim = await withSecondAddress();
+    const run = await sim.up({ allow: ["node/c2/node-ip"] });
+    expectFailed(run, ["not-rolled-back", "connect to etcd"]);
+  });
+
+  test("needs no override if the first run excludes it for the kubelet", async () => {
+    const sim = await withSecondAddress();
+    const nodeIP = { validSubnets: ["192.0.2.0/24", "!192.0.2.5/32"] };
+    sim.stack.patch({ machine: { kubelet: { nodeIP } } }, "c2");
+    expect(disruptionsOf(await converge(sim))).toEqual([]);
+    declare(sim, "c2", "192.0.2.5");
+    sim.stack.node("c2").patches.push(...filters);
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain c2", "reboot c2"]);
+    await expectSettled(sim);
+  });
 });
 
 test("a node that leaves DHCP for another address reboots", async () => {
