@@ -1,30 +1,47 @@
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { kubectl } from "../../acceptance/programs.ts";
 import { checkWorkloads } from "../../acceptance/verify.ts";
 
 vi.mock("../../acceptance/programs.ts", () => ({ kubectl: vi.fn() }));
 
-function answer(containers: string, spec: object, status: object): void {
-  const items = [{ metadata: { namespace: "kube-system", name: "app" }, spec, status }];
-  vi.mocked(kubectl).mockImplementation(async (_, kind) =>
-    kind === "pods" ? containers : JSON.stringify({ items }),
-  );
-}
+const namespace = "kube-system";
 
-test("workloads are back once they are ready with new containers", async () => {
-  answer("new", { replicas: 2 }, { readyReplicas: 2 });
-  await expect(checkWorkloads(["old"])).resolves.toBeUndefined();
-});
+describe.each([
+  {
+    kind: "Deployment",
+    workload: { spec: { replicas: 2 }, status: { readyReplicas: 2 } },
+    owned: { labels: { "pod-template-hash": "5d8f" }, ownerReferences: [{ name: "app-5d8f" }] },
+  },
+  {
+    kind: "DaemonSet",
+    workload: { spec: {}, status: { desiredNumberScheduled: 2, numberReady: 2 } },
+    owned: { ownerReferences: [{ name: "app" }] },
+  },
+])("after a reboot of all machines, a $kind whose status says ready", ({ workload, owned }) => {
+  const pod = (containerID: string, ready = true, metadata: object = {}) => ({
+    metadata: { namespace, ...owned, ...metadata },
+    status: { containerStatuses: [{ containerID, ready }] },
+  });
 
-test("a status from before the reboot does not count", async () => {
-  answer("new old", { replicas: 2 }, { readyReplicas: 2 });
-  await expect(checkWorkloads(["old"])).rejects.toThrow("from before the reboot");
-});
+  function check(...pods: object[]): Promise<void> {
+    const workloads = [{ metadata: { namespace, name: "app" }, ...workload }];
+    vi.mocked(kubectl).mockImplementation(async (_, kind) =>
+      JSON.stringify({ items: kind === "pods" ? pods : workloads }),
+    );
+    return checkWorkloads(["old"]);
+  }
 
-test.each([
-  ["Deployment", { replicas: 2 }, {}],
-  ["DaemonSet", {}, { desiredNumberScheduled: 2, numberReady: 1 }],
-])("a %s that lacks a pod is not back", async (_, spec, status) => {
-  answer("new", spec, status);
-  await expect(checkWorkloads(["old"])).rejects.toThrow("kube-system/app: expected 2");
+  test("is back once its pods are ready with new containers", async () => {
+    await expect(check(pod("new-1"), pod("new-2"))).resolves.toBeUndefined();
+  });
+
+  test.each([
+    ["has a container from before the reboot", pod("old")],
+    ["is not ready", pod("new-2", false)],
+    ["has no container yet", { ...pod("new-2"), status: {} }],
+    ["has another owner", pod("new-2", true, { ownerReferences: [{ name: "other" }] })],
+    ["is in another namespace", pod("new-2", true, { namespace: "other" })],
+  ])("is not back if the second pod %s", async (_, second) => {
+    await expect(check(pod("new-1"), second)).rejects.toThrow("app: expected 2, found 1");
+  });
 });
