@@ -75,7 +75,10 @@ export async function chooseDataDisk(
   const stray = remaining.find(({ label, parent }) => label === volumeId && parent !== device);
   if (stray) return { skipReason: `${hostname} has an earlier run's volume on ${stray.device}` };
 
-  const selector = selectorFor(disk, disks);
+  const selector = selectorFor(disk, candidates);
+  if (!selector)
+    return { skipReason: `${hostname} has another disk that could be mistaken for ${device}` };
+
   const storage = { disks, contents: remaining, statuses: {} };
   const placements = await placeVolumes(volumePatch(selector), storage, String(installDisk));
   const outcome = placements.find(({ volume }) => volume.id === volumeId)?.outcome;
@@ -85,13 +88,19 @@ export async function chooseDataDisk(
   return fits ? { device, selector } : { skipReason: `${hostname} has no room on ${device}` };
 }
 
-/** Selects a disk by its identity if it has one, because the installation may rename the disks. */
-function selectorFor(disk: Disk, disks: readonly Disk[]): string {
-  const key =
-    (["wwid", "serial"] as const).find(
-      (each) => disk[each] && disks.every((other) => other === disk || other[each] !== disk[each]),
-    ) ?? "dev_path";
-  return `disk.${key} == ${JSON.stringify(disk[key])} && disk.size == ${disk.size}u && !system_disk`;
+/**
+ * Selects a disk by its identity, or else by its size. Its path would not do, because the
+ * installation may rename the disks.
+ *
+ * @returns Undefined if another disk has the same size, and no identity tells them apart.
+ */
+function selectorFor(disk: Disk, disks: readonly Disk[]): string | undefined {
+  const isUnique = (key: keyof Disk) =>
+    disk[key] && disks.every((other) => other === disk || other[key] !== disk[key]);
+  const bySize = `disk.size == ${disk.size}u && !system_disk`;
+  const identity = (["wwid", "serial"] as const).find(isUnique);
+  if (identity) return `disk.${identity} == ${JSON.stringify(disk[identity])} && ${bySize}`;
+  return isUnique("size") ? bySize : undefined;
 }
 
 const volumePatch = (match: string) =>

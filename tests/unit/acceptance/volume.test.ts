@@ -28,14 +28,21 @@ describe("the choice of a data disk", () => {
   ];
 
   test.each([
-    ["its WWID", { wwid: "eui.1", serial: "S1" }, 'disk.wwid == "eui.1"'],
-    ["its serial number", { serial: "S1" }, 'disk.serial == "S1"'],
-    ["its path, if it has no identity", {}, 'disk.dev_path == "/dev/vdb"'],
-    ["its path, if its serial number is shared", { serial: "0" }, 'disk.dev_path == "/dev/vdb"'],
+    ["its WWID", { wwid: "eui.1", serial: "S1" }, 'disk.wwid == "eui.1" && '],
+    ["its serial number", { serial: "S1" }, 'disk.serial == "S1" && '],
+    ["its size, if it has no identity", {}, ""],
+    ["its size, if its serial number is shared", { serial: "0" }, ""],
   ])("selects the named disk by %s", async (_, fields, identity) => {
-    expect(await choose([disk("vdb", fields), disk("vdc", { serial: "0" })])).toEqual({
+    const other = disk("vdc", { serial: "0", size: 4 * gibibyte });
+    expect(await choose([disk("vdb", fields), other])).toEqual({
       device: "/dev/vdb",
-      selector: `${identity} && disk.size == 8589934592u && !system_disk`,
+      selector: `${identity}disk.size == 8589934592u && !system_disk`,
+    });
+  });
+
+  test("skips a disk that only its path tells from another, because paths can shift", async () => {
+    expect(await choose([disk("vdb"), disk("vdc")])).toEqual({
+      skipReason: "c1 has another disk that could be mistaken for /dev/vdb",
     });
   });
 
