@@ -1,8 +1,31 @@
-/** The unit in which a node's work is planned. */
+/** The units in which a node's work is planned. */
 
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { isOlder } from "../../util/versions.ts";
+import type { Baseline } from "../model/baseline.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
-import type { Action } from "../model/plan.ts";
+import type { Action, Phase } from "../model/plan.ts";
+import type { ConfiguredNode } from "../observe/observe.ts";
+import type { PlanInputs } from "../validation/inputs.ts";
+
+/** An installed node, with everything that its plan depends on. */
+export interface Situation extends PlanInputs {
+  readonly node: NodeSpec;
+  readonly machine: ConfiguredNode;
+  readonly kubeNode: KubernetesNode | undefined;
+  /** Undefined unless a rollout is unfinished and the Kubernetes API answers. */
+  readonly baseline: Baseline | undefined;
+  /** The change of the node's Talos image, if the run makes such a change. */
+  readonly upgrade: Upgrade | undefined;
+}
+
+/** A state that a node passes on the way to its declared one. node.ts decides how it gets there. */
+export interface Stage {
+  readonly type: "upgrade" | "config" | "reboot" | "verify";
+  readonly phase: Phase;
+  /** The config that the node has afterwards, with secrets. */
+  readonly config: string;
+}
 
 /** An action and its config. The plan has only the action, because the config holds secrets. */
 export interface Task {

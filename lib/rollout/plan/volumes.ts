@@ -1,22 +1,17 @@
-/** Adds to a node's tasks what its volumes need: the disks that Talos formats, and a reboot. */
+/** What a node's tasks mean for its volumes: the disks that Talos formats, and unsafe reboots. */
 
 import { livePartOf } from "../../machine-config/impact.ts";
-import { editsVolumes, needsSystemDisk } from "../../machine-config/volume-layout.ts";
+import { needsSystemDisk } from "../../machine-config/volume-layout.ts";
 import { type Placement, targetsOf } from "../../machine-config/volume-placement.ts";
 import { encryptsState, mayLockState } from "../../machine-config/volumes.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { type Finding, warning } from "../model/finding.ts";
+import type { Finding } from "../model/finding.ts";
 import { type Format, reboots } from "../model/plan.ts";
 import { diskIdOf } from "../observe/data/install.ts";
 import { describeDevice, type InstallDisks, systemDiskOf } from "../observe/install-disk.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
 import { refuseLockingReboot } from "../validation/volume-keys.ts";
-import {
-  checkBoot,
-  creatablePlacementsOn,
-  editedPlacementsOn,
-  placementsOnInstall,
-} from "../validation/volumes.ts";
+import { checkBoot, creatablePlacementsOn, placementsOnInstall } from "../validation/volumes.ts";
 import type { Task } from "./task.ts";
 
 /** Returns an action's field `formats` for the new ones among these volumes, if there are any. */
@@ -43,35 +38,9 @@ export function formatsOnInstall(node: NodeSpec, disks: InstallDisks | undefined
   return formatsOf(placementsOnInstall(node, disks).filter(mayUseOtherDisk));
 }
 
-/**
- * Selects the edited volumes that need a reboot. Talos does not change a volume's device until the
- * next boot. Also, pods that started while a volume had failed keep using an empty directory.
- */
-const selectNeedingReboot = (node: NodeSpec, machine: ConfiguredNode) =>
-  editedPlacementsOn(node, machine).filter(
-    ({ status, outcome }) =>
-      outcome.type !== "kept" && (status?.device !== undefined || status?.phase === "failed"),
-  );
-
-/** Adds the disks to the task that edits the volumes, or else to the first task that reboots. */
-export function withVolumes(tasks: Task[], node: NodeSpec, machine: ConfiguredNode): Task[] {
-  const task =
-    tasks.find(({ config }) => editsVolumes(machine.active, config)) ??
-    tasks.find(({ action }) => reboots(action));
-  if (!task) return tasks;
-  const action = { ...task.action, ...formatsOf(creatablePlacementsOn(node, machine)) };
-  const needsReboot = action.type === "config" && selectNeedingReboot(node, machine).length > 0;
-  return tasks.with(tasks.indexOf(task), {
-    ...task,
-    action: needsReboot ? { ...action, mode: "reboot" } : action,
-  });
-}
-
-/** Says why the edit of a volume reboots a node. */
-export const explainVolumeReboot = (node: NodeSpec, machine: ConfiguredNode): Finding[] =>
-  selectNeedingReboot(node, machine).map(({ volume }) =>
-    warning(`it needs a reboot, because only then do its pods get the volume ${volume.id}`),
-  );
+/** Returns the `formats` of the volumes that a change of a running node may make Talos create. */
+export const formatsOnChange = (node: NodeSpec, machine: ConfiguredNode) =>
+  formatsOf(creatablePlacementsOn(node, machine));
 
 /** Refuses tasks that reboot a node, if that boot would lock the node or lose a volume. */
 export function checkReboots(

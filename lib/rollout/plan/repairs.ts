@@ -1,0 +1,200 @@
+/** Decides what a node gets before any other node changes: a repair, a revert, or a fix. */
+
+import { componentsBehind, keepCommonSettings } from "../../machine-config/component-settings.ts";
+import { effectiveChanges, livePartOf, modeOf } from "../../machine-config/impact.ts";
+import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import { kindInKey } from "../../machine-config/read.ts";
+import { isMinorDowngrade } from "../../util/versions.ts";
+import { spreadsCause } from "../halt/halt.ts";
+import { findUndoneChange, replacedValuesOf } from "../halt/reverts.ts";
+import { haltedNodesIn, hasHalted, hasUpgraded } from "../model/baseline.ts";
+import { isFailing, mayFailToBoot, renderingFaultsIn } from "../model/conditions.ts";
+import { isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { hasRebooted, imageIdOf, isUnverified, pendingChangeOf } from "../model/node-state.ts";
+import { type ConfiguredNode, isObservedBroken, mayHaveJoined } from "../observe/observe.ts";
+import { endangersBoot } from "../validation/volumes.ts";
+import { observedFaultsOf, observedTroubleOf } from "./diagnosis/node-faults.ts";
+
+import { noConfig, withRunningVersions } from "./interim-config.ts";
+import type { Situation, Stage } from "./task.ts";
+
+/**
+ * Plans the stages of the phase `repair`, which a node gets before any other node changes. The first
+ * of these cases applies:
+ *
+ * 1. The node goes back to an older Talos, which may reject its active config.
+ * 2. The edit reverts something that the unfinished rollout has done to the node.
+ * 3. The node is unverified or broken.
+ * 4. The node works, but its edit may fix what has stopped the rollout (halt/halt.ts).
+ */
+export function planRepairs(situation: Situation): Stage[] {
+  const { node, machine, kubeNode, upgrade } = situation;
+  const active = mayHaveJoined(machine) ? machine.active : noConfig;
+  const config = withoutUnsafeReboot(machine, withRunningVersions(node, active, situation));
+
+  if (upgrade && dropsDocumentForDowngrade(situation, config))
+    return [configRepair(config), imageRepair(config)];
+  const reverts = planReverts(situation, config);
+  if (reverts.length > 0) return reverts;
+  if (isUnverified(kubeNode) || needsRecovery(situation)) return planRecovery(situation, config);
+  return planFixes(situation, config);
+}
+
+const configRepair = (config: string): Stage => ({ type: "config", phase: "repair", config });
+const imageRepair = (config: string): Stage => ({ type: "upgrade", phase: "repair", config });
+
+/**
+ * Whether a node goes back a minor version, and its new config removes a kind of document. The
+ * older installer rejects a document that it does not know, so the config has to come first.
+ */
+function dropsDocumentForDowngrade({ node, machine }: Situation, config: string): boolean {
+  if (!isMinorDowngrade(machine.talosVersion, node.talosVersion)) return false;
+  const kindsIn = (text: string) => [...documentsIn(text).keys()].map(kindInKey);
+  const kept = kindsIn(config);
+  return kindsIn(machine.active).some((kind) => !kept.includes(kind));
+}
+
+/**
+ * Plans a node's config change and its Talos change, each only if it reverts a change of the
+ * unfinished rollout. If both do, the newer change is usually reverted first.
+ */
+function planReverts(situation: Situation, config: string): Stage[] {
+  const { node, machine, kubeNode, baseline, upgrade } = situation;
+  if (!baseline) return [];
+  // These are positions in `baseline.changes`, or -1. A higher position is a newer change.
+  const { set } = replacedValuesOf(machine.active, config);
+  const configIndex = findUndoneChange(baseline, node.hostname, set);
+  const imageIndex = findUndoneChange(baseline, node.hostname, [imageIdOf(node)]);
+  const [revertsConfig, revertsImage] = [configIndex >= 0, imageIndex >= 0];
+
+  if (!upgrade || !revertsImage) return revertsConfig ? [configRepair(config)] : [];
+  if (!revertsConfig) return [imageRepair(machine.active)];
+  // If the newer config was an attempt to fix the new image and has failed, the old config cannot
+  // pass its checks on that image either. The image then goes back first.
+  const wasFailedFix = baseline.changes[configIndex]?.earlierRegressions && isUnverified(kubeNode);
+  return configIndex > imageIndex && !wasFailedFix
+    ? [configRepair(config), imageRepair(config)]
+    : [imageRepair(machine.active), configRepair(config)];
+}
+
+/** Whether a node is broken in a way that its own edit may repair, or might fail to boot. */
+function needsRecovery({ node, machine, observed, baseline, upgrade }: Situation): boolean {
+  const { conditions = [], joined } = machine.details ?? {};
+  // Every node looks broken until it has joined, so only a component that cannot start counts.
+  if (joined === false) return upgrade !== undefined && isFailing(conditions, "ComponentsStart");
+  // If the API is down, a worker's faults are caused by the control plane.
+  if (observed.api.state !== "ready" && !isControlPlane(node)) return false;
+  // An edit of other nodes may have cut this node off. The same edit is then no repair here.
+  if (baseline && observedTroubleOf(node, observed) === "cut off") {
+    const values = replacedValuesOf(machine.active, node.machineConfig);
+    if (spreadsCause(baseline, { kind: "config", hostnames: [node.hostname], ...values }))
+      return false;
+  }
+  return (
+    isObservedBroken(machine) || mayFailToBoot(conditions, node.role) || endangersBoot(machine)
+  );
+}
+
+/** Plans at most one stage for an unverified or broken node: an image, a config or a check. */
+function planRecovery(situation: Situation, config: string): Stage[] {
+  const { node, machine, kubeNode, observed, upgrade } = situation;
+  const { active } = machine;
+  if (upgrade && needsImageFirst(situation)) return [imageRepair(active)];
+  const repaired = withoutEarlyAdditions(node, machine, config);
+  if (effectiveChanges(active, repaired).length > 0) return [configRepair(repaired)];
+  if (isUnverified(kubeNode))
+    return [{ type: upgrade ? "upgrade" : "verify", phase: "repair", config: active }];
+  // A node can also break after its rollout has ended. A downgrade then counts as its repair, and
+  // so does any other image if the whole control plane is down.
+  const mayRepair = upgrade && (upgrade.isDowngrade || observed.api.state === "down");
+  return mayRepair ? [imageRepair(active)] : [];
+}
+
+/**
+ * Whether a node's repair replaces its Talos image before its config. True if the unfinished
+ * rollout has changed the image, or began to change it.
+ */
+function needsImageFirst(situation: Situation): boolean {
+  const { node, machine, kubeNode, baseline } = situation;
+  const hasNewImage = baseline?.changes.some(
+    ({ hostname, kind, replaced }) =>
+      hostname === node.hostname && kind === "upgrade" && !replaced.includes(imageIdOf(machine)),
+  );
+  if (hasNewImage) return true;
+  if (!isUnverified(kubeNode) || pendingChangeOf(kubeNode)?.kind === "config") return false;
+  // If a node has faults and has not rebooted, the upgrade is not their cause: try the config.
+  return hasRebooted(kubeNode) || observedFaultsOf(node, situation).length === 0;
+}
+
+/** Plans those changes of a working node that may fix a halted or interrupted rollout. */
+function planFixes(situation: Situation, config: string): Stage[] {
+  const { node, machine, baseline, upgrade } = situation;
+  if (!baseline || !mayHaveJoined(machine)) return [];
+  const { active } = machine;
+  // A new version of Kubernetes is never a fix.
+  const kubelet = versionIn(active, "kubelet");
+  const sameVersions = kubelet ? keepKubernetesVersions(config, active, kubelet) : config;
+  const fix = withoutEarlyAdditions(node, machine, sameVersions);
+  const isEdited = effectiveChanges(active, fix).length > 0;
+  const configFix = isEdited ? [configRepair(fix)] : [];
+  if (!hasHalted(baseline)) return correctsInterruptedEdit(situation, fix) ? configFix : [];
+
+  // The control plane usually gets all its upgrades before any config. If the new image needs the
+  // config, that order would halt at each node. So after a halt, each of those nodes gets both.
+  const isUpgraded = hasUpgraded(baseline, node.hostname);
+  const isNextToUpgrade = upgrade && baseline.changes.some(({ kind }) => kind === "upgrade");
+  const needsBoth = isControlPlane(node) && isEdited && (isUpgraded || isNextToUpgrade);
+  if (!needsBoth && !haltedNodesIn(baseline).includes(node.hostname)) return [];
+  // Apart from that case, another image is only a fix if the rollout has changed this node's image.
+  const replacesImage = upgrade && (needsBoth || isUpgraded);
+  return replacesImage ? [imageRepair(active), ...configFix] : configFix;
+}
+
+/**
+ * Whether a config replaces a value that an interrupted rollout has set on this node. A run that is
+ * interrupted at a failing node leaves that node unverified, but stores no halt. The corrected edit
+ * may still have to reach the other changed nodes before the failing node can recover.
+ */
+function correctsInterruptedEdit(situation: Situation, config: string) {
+  const { node, machine, observed, baseline, upgrade } = situation;
+  if (upgrade || observed.api.state !== "ready" || !observed.api.nodes.some(isUnverified))
+    return false;
+  const { replaced } = replacedValuesOf(machine.active, config);
+  return baseline?.changes.some(
+    ({ hostname, set }) => hostname === node.hostname && set.some((id) => replaced.includes(id)),
+  );
+}
+
+/**
+ * Removes newly added settings from a repair's config, for the Kubernetes components that still run
+ * the old minor version. A crashing component keeps its new settings, which may be the fix.
+ */
+function withoutEarlyAdditions(node: NodeSpec, machine: ConfiguredNode, config: string) {
+  if (!mayHaveJoined(machine)) return config;
+  const { conditions = [] } = machine.details ?? {};
+  const components = componentsBehind(config, node.machineConfig).filter(
+    (component) => !isFailing(conditions, "ComponentsStart", component),
+  );
+  // First find the settings that both configs have, and then reduce `config` to those settings.
+  const common = keepCommonSettings(machine.active, config, components);
+  return keepCommonSettings(config, common, components);
+}
+
+/** Whether a node works, but would lose its control plane pods in a reboot. */
+export function losesPodsInReboot(machine: ConfiguredNode): boolean {
+  const { conditions = [] } = machine.details ?? {};
+  return renderingFaultsIn(conditions).length > 0 && !isObservedBroken(machine);
+}
+
+/**
+ * Removes the changes that need a reboot from a repair's config, if a reboot would lose the node's
+ * static pods (gates/static-pods.ts). Those changes follow once the rest has fixed the node.
+ */
+function withoutUnsafeReboot(machine: ConfiguredNode, config: string): string {
+  const { active, talosVersion } = machine;
+  const needsReboot = modeOf(changesBetween(active, config), talosVersion) === "reboot";
+  return needsReboot && losesPodsInReboot(machine)
+    ? livePartOf(active, config, talosVersion)
+    : config;
+}
