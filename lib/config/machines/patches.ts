@@ -24,6 +24,7 @@ import { parseDocuments } from "../../util/yaml.ts";
 import { replaceScalars } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { withoutSopsMetadata } from "../secrets/references.ts";
+import { findOverriddenValues } from "./overridden-values.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
 import { PatchError } from "./patch-error.ts";
 
@@ -237,6 +238,7 @@ export function withBasePatch(
   const { talosVersion } = { ...cluster, ...node };
   const problems = [
     ...findIdentityProblems(node, patches),
+    ...findOverriddenValues(patches, patchDirectoriesOf(cluster)),
     ...findFormProblems(usages, talosVersion),
   ];
   if (problems.length > 0) throw new PatchError(problems);

@@ -2,6 +2,7 @@
 import { existsSync, globSync, lstatSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
+import { generatedTag } from "../../config/machines/overridden-values.ts";
 import { listTree } from "../../config/machines/patches.ts";
 import {
   findMainFiles,
@@ -13,7 +14,6 @@ import { explainFailure } from "../../util/files.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
 import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { generatedTag } from "./patch-yaml.ts";
 import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */

@@ -1,5 +1,6 @@
 /** Writes an import's patch documents as YAML, with comments on the lines that may surprise. */
 import { Document, isPair, isScalar, visit } from "yaml";
+import { generatedTag } from "../../config/machines/overridden-values.ts";
 import { deploysCni } from "../../machine-config/addons.ts";
 import { mergeDocuments } from "../../machine-config/forms.ts";
 import { pathOf, pathsOf } from "../../machine-config/lookup.ts";
@@ -8,9 +9,6 @@ import { readSetting } from "../../machine-config/read.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
 import { withoutAnchors } from "../../util/yaml.ts";
 import type { Layer } from "./layers.ts";
-
-/** Starts each comment that the import writes, to tell it from the user's. */
-export const generatedTag = "[import]";
 
 /**
  * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
