@@ -43,6 +43,7 @@ import { fillConfig, renderNodes } from "./machines/render.ts";
 import { type DeclaredSchematic, installerImage, readSchematics } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { schematicVariableWarnings, variableWarnings } from "./previous-tools.ts";
+import { withProjectChecks } from "./project-checks.ts";
 import type { Cluster, Node } from "./schema.ts";
 import {
   assertSecretsUnshared,
@@ -107,7 +108,7 @@ export async function readStack(
   stackFile: string,
   values: Record<string, unknown>,
 ): Promise<Stack> {
-  const cluster = parseCluster(values);
+  const cluster = parseCluster(withProjectChecks(root, values));
   const { schematics, images, patches, apps, configs, fileWarnings } = await readReferencedFiles(
     root,
     stackFile,

@@ -95,22 +95,29 @@ export function readStackConfig(root: string, file: string): StackConfig {
   const problems = findProblems(stack, project.name);
   if (problems.length > 0) throw new ConfigError(file, problems);
 
-  const qualify = (config: unknown) =>
-    Object.entries(config ?? {}).map(
-      ([key, value]) => [key.includes(":") ? key : `${project.name}:${key}`, value] as const,
-    );
-  const defaults = qualify(project.config)
-    .map(
-      ([key, entry]) => [key, isMapping(entry) ? (entry.default ?? entry.value) : entry] as const,
-    )
-    .filter(([, value]) => value !== undefined);
-  const config = Object.fromEntries([...defaults, ...qualify(stack.config)]);
+  const config = Object.fromEntries([...defaultsOf(project), ...qualify(project, stack.config)]);
   return {
     settings: settingsFrom(config),
     warnings: warnOfMissingPrefix(config, String(project.name)),
     hasEnvironment: Object.keys(stack.environment ?? {}).length > 0,
   };
 }
+
+const qualify = (project: Record<string, unknown>, config: unknown) =>
+  Object.entries(config ?? {}).map(
+    ([key, value]) => [key.includes(":") ? key : `${project.name}:${key}`, value] as const,
+  );
+
+const defaultsOf = (project: Record<string, unknown>) =>
+  qualify(project, project.config)
+    .map(
+      ([key, entry]) => [key, isMapping(entry) ? (entry.default ?? entry.value) : entry] as const,
+    )
+    .filter(([, value]) => value !== undefined);
+
+/** Returns the settings in `Pulumi.yaml`, which are the defaults of all stacks. */
+export const readProjectSettings = (root: string): Settings =>
+  settingsFrom(Object.fromEntries(defaultsOf(readProject(root))));
 
 /** Returns only the settings of {@link readStackConfig}. */
 export const readStackFile = (root: string, file: string): Settings =>
