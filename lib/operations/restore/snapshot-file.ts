@@ -3,10 +3,11 @@
  * Secrets also identifies the cluster, even after a CA rotation.
  */
 
-import { createHash } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import { accessSync, constants, createReadStream, statSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { stringAt } from "../../config/apps/documents.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
 import { runbook } from "../../rollout/stop/catalog.ts";
 import { hostOf } from "../../util/address.ts";
 import { UserError } from "../../util/errors.ts";
@@ -126,10 +127,23 @@ function findKeyProblem(objects: ReadonlyMap<string, Buffer>, machineConfig: str
   if (secrets.length > 0) return undefined;
 
   // Without a key to try, only the CA identifies the cluster.
-  const [ca] =
-    /-----BEGIN [^-]+-----[^-]+-----END [^-]+-----\n/.exec(`${objects.get(caKey)}`) ?? [];
-  const compact = (text: string) => text.replace(/\s/g, "");
-  const hasSameCa =
-    ca && [btoa(ca), compact(ca)].some((encoding) => compact(machineConfig).includes(encoding));
+  const [ca] = fingerprintsIn(`${objects.get(caKey)}`);
+  // A config has a certificate either as PEM, or as PEM in base64.
+  const own = stringsIn([...documentsIn(machineConfig).values()])
+    .flatMap((text) => [text, Buffer.from(text, "base64").toString("latin1")])
+    .flatMap(fingerprintsIn);
+  const hasSameCa = ca !== undefined && own.includes(ca);
   return hasSameCa ? undefined : "the snapshot does not have this cluster's Kubernetes CA";
+}
+
+/** Returns the fingerprint of each valid certificate in a text. */
+function fingerprintsIn(text: string): string[] {
+  const blocks = text.matchAll(/-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----/g);
+  return [...blocks].flatMap(([, body = ""]) => {
+    try {
+      return new X509Certificate(Buffer.from(body, "base64")).fingerprint256;
+    } catch {
+      return [];
+    }
+  });
 }

@@ -7,6 +7,7 @@ import { zstdCompressSync } from "node:zlib";
 import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
 import { expect, onTestFinished, test } from "vitest";
 import { verifySnapshot } from "../../../../lib/operations/restore/snapshot-file.ts";
+import { createCa, pemOf } from "../../../support/certificates.ts";
 
 type Bytes = string | Uint8Array;
 type Entry = [key: string, value: Bytes];
@@ -15,9 +16,11 @@ const pageSize = 4096;
 const concat = (...parts: Bytes[]) => Buffer.concat(parts.map((part) => Buffer.from(part)));
 const uint32s = (...values: number[]) => Buffer.from(Uint32Array.from(values).buffer);
 
-/** Encodes a length-delimited protobuf field (wire type 2) of less than 128 bytes. */
+const varint = (value: number) => (value < 128 ? [value] : [128 + (value % 128), value >> 7]);
+
+/** Encodes a length-delimited protobuf field (wire type 2) of less than 16 KiB. */
 const field = (number: number, value: Bytes) =>
-  value.length > 0 ? concat(Uint8Array.of(8 * number + 2, value.length), value) : "";
+  value.length > 0 ? concat(Uint8Array.of(8 * number + 2, ...varint(value.length)), value) : "";
 
 /** Encodes etcd's `mvccpb.KeyValue` message. */
 const keyValue = ([key, value]: Entry) => concat(field(1, key), field(5, value));
@@ -151,10 +154,14 @@ test("a retired key matters only for Secrets that still use it", async () => {
   expect(findKeyProblem(configWith("secretbox", clusterKey))).toContain("1 of the snapshot's 2");
 });
 
-test("without encrypted Secrets, the CA identifies the cluster", async () => {
-  const pem = (body: string) => `-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----\n`;
+test.each<[string, (pem: string) => string]>([
+  ["base64", (pem) => `crt: ${btoa(pem)}`],
+  ["a block", (pem) => `cert: |\n${pem.replace(/^/gm, "  ")}`],
+  ["a quoted string", (pem) => `cert: ${JSON.stringify(pem)}`],
+])("without encrypted Secrets, the CA identifies the cluster, as %s", async (_, configWithCa) => {
+  const [own, other] = [pemOf(await createCa("CN=own")), pemOf(await createCa("CN=other"))];
   const key = "/registry/configmaps/kube-system/kube-root-ca.crt";
-  const { findKeyProblem } = await verify(database([key, pem("own")]));
-  expect(findKeyProblem(`crt: ${btoa(pem("own"))}`)).toBeUndefined();
-  expect(findKeyProblem(`crt: ${btoa(pem("other"))}`)).toContain("Kubernetes CA");
+  const { findKeyProblem } = await verify(database([key, own]));
+  expect(findKeyProblem(configWithCa(own))).toBeUndefined();
+  expect(findKeyProblem(configWithCa(other))).toContain("Kubernetes CA");
 });
