@@ -1,5 +1,6 @@
 /** The first line of a plan: what it means for those who use the cluster. */
 
+import { pathsOf } from "../../machine-config/lookup.ts";
 import type { Style } from "../../util/style.ts";
 import {
   type Action,
@@ -17,6 +18,7 @@ export function formatSummary(plan: Plan, style: Style): string {
   return [
     style.strong(describeReboots(plan)),
     describeDisks(plan, style),
+    style.danger(describeUnmounts(plan)),
     style[plan.shown.apiInterruption ? "warning" : "strong"](describeApi(plan) ?? ""),
     style.strong(countReleases(plan.shown.releases) ?? ""),
   ]
@@ -46,6 +48,21 @@ function describeDisks({ work: { actions }, shown: { unread } }: Plan, style: St
     list ? `${verb} ${list}.` : [],
   );
   return style.danger(sentences.join(" ")) || style.strong("No disk is erased.");
+}
+
+/** Says on which nodes a data volume is no longer declared. Its name may be secret. */
+function describeUnmounts({ work, shown }: Plan): string {
+  const declaresVolume = (path: string) =>
+    pathsOf("dataVolumeNames").some((name) => name.startsWith(`${path}.`));
+  const list = listByNode(
+    [...work.actions, ...shown.unread.flatMap((node) => node.actions)],
+    (action) =>
+      action.type === "config" &&
+      action.changes.some(({ path, after, newForm }) => !after && !newForm && declaresVolume(path))
+        ? ["a volume"]
+        : [],
+  );
+  return list && `Unmounts ${list}.`;
 }
 
 /** Lists the disks that are erased, as in `/dev/sda on c1, c2; /dev/vda on w1`. */
