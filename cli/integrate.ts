@@ -4,7 +4,7 @@
  */
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { type Document, parseDocument } from "yaml";
+import { type Document, parseDocument, type YAMLMap, type YAMLSeq } from "yaml";
 import { stackFiles } from "../lib/config/settings.ts";
 import { defaultVersions } from "../lib/setup/tool-releases.ts";
 import { UserError } from "../lib/util/errors.ts";
@@ -60,6 +60,8 @@ function generateWorkflows(): GeneratedFile[] {
 
   const preview = parseDocument(readTemplate(fileOf("preview")));
   const upgrade = parseDocument(readTemplate(fileOf("upgrade")));
+  const steps = upgrade.getIn(["jobs", "upgrade", "steps"]) as YAMLSeq<YAMLMap>;
+  steps.items = steps.items.filter((step) => step.get("id") !== "link");
   upgrade.setIn(["env", "PREVIEW_WORKFLOW"], `${name}.yaml`);
   if (prefix) {
     const paths = [`${prefix}**`];

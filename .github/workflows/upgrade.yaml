@@ -41,6 +41,8 @@ jobs:
         with: { node-version: 24, package-manager-cache: false }
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
       - run: npm ci --ignore-scripts
+      - id: link # npm does not link the command of phoebe's own repository.
+        run: ln -sf ../../cli/phoebe.mjs node_modules/.bin/phoebe
       - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
       - id: merged
         if: github.event_name == 'push'
@@ -49,7 +51,8 @@ jobs:
           # Only a preview of the same stack has a plan for this job.
           WORKFLOW: ${{ vars.PREVIEW_STACK == vars.UPGRADE_STACK && env.PREVIEW_WORKFLOW || '' }}
           GITHUB_TOKEN: ${{ github.token }}
-      - run: npx --offline phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
+      # With exec and without npx, the signal of a cancelled job reaches Pulumi.
+      - run: exec node_modules/.bin/phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
         env:
           STACK: ${{ vars.UPGRADE_STACK }}
           SNAPSHOTS: ${{ vars.UPGRADE_SNAPSHOTS }}

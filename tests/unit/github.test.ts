@@ -107,6 +107,10 @@ describe("the upgrade after a merge", () => {
   const stepsOfJob = job?.steps ?? [];
   const upIndex = stepsOfJob.findIndex(({ run }) => run?.includes("phoebe ci up"));
 
+  test("replaces the step's shell with phoebe, because GitHub signals only that process", () => {
+    expect(stepsOfJob[upIndex]?.run).toMatch(/^exec node_modules\/\.bin\/phoebe /);
+  });
+
   test("gives pulumi up the plan that it has downloaded", () => {
     const download = stepsOfJob.find(({ run }) => run?.includes("phoebe ci merged"));
     expect(stepsOfJob[upIndex]?.env?.PHOEBE_PLAN).toContain(`steps.${download?.id}.outputs.plan`);
