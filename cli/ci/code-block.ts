@@ -10,3 +10,6 @@ export function codeBlock(text: string, language = "", limit = maxLength): strin
   const fence = "````";
   return `${fence}${language}\n${shown.replaceAll(/`{4,}/g, "```")}\n${fence}`;
 }
+
+/** Returns a stack's or a workflow's name without the characters that could be markup. */
+export const plainName = (name: string) => name.replace(/[^\w./-]+|-{2,}/g, "-").slice(0, 100);

@@ -1,6 +1,14 @@
 /** `phoebe ci`: the steps that check a pull request. They exchange files in a results folder. */
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import {
+  appendFileSync,
+  existsSync,
+  globSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { basename, join, resolve } from "node:path";
 import pMap from "p-map";
 import semver from "semver";
 import { downloadInto } from "../../lib/clients/net/download.ts";
@@ -14,6 +22,7 @@ import {
 } from "../../lib/setup/tool-releases.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { readIfPresent } from "../../lib/util/files.ts";
 import {
   assertNoCommittedLinkIn,
   assertNotCommitted,
@@ -24,13 +33,17 @@ import {
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
 import { filterText } from "../../lib/util/redact.ts";
+import { parseJson } from "../../lib/util/stored.ts";
+import { valueAt } from "../../lib/util/values.ts";
 import { sortVersions, versionPattern } from "../../lib/util/versions.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
+import { namedOrAllStacks } from "../select-stack.ts";
 import {
   diffFile,
   formatComment,
   type ResultFile,
+  type Results,
   releaseDiffFile,
   type Status,
   sections,
@@ -106,8 +119,30 @@ export async function check(resultsFolder: string, { base }: { base: string }): 
     saveStatus(resultsFolder, file, status);
     if (status === "failed") return exitCodes.error;
   }
+  const isRefused = await recordRefusals(resultsFolder, base);
   await recordReleases(resultsFolder, base);
-  return exitCodes.success;
+  return isRefused ? exitCodes.error : exitCodes.success;
+}
+
+/** Adds what a run would refuse to the result of the validation. Returns true if there is any. */
+async function recordRefusals(resultsFolder: string, base: string): Promise<boolean> {
+  // Without both commits' configs, the comment already says that they could not be compared.
+  if (!existsSync(join(resultsFolder, diffFile))) return false;
+  const record = (text: string, status: Status) => {
+    console.log(text);
+    appendFileSync(join(resultsFolder, "validation.txt"), `${filterText(text)}\n`);
+    saveStatus(resultsFolder, "validation.txt", status);
+  };
+  const { describeRefusals } = await import("./refusals.ts");
+  try {
+    const lines = await describeRefusals(base, namedOrAllStacks(undefined));
+    if (lines.length > 0) record(lines.join("\n"), "failed");
+    return lines.length > 0;
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    record(`The change was not checked against ${base}.\n${error.message}`, "unchecked");
+    return false;
+  }
 }
 
 /** Shows and saves how the releases differ from a commit. If none does, there is no result. */
@@ -150,7 +185,10 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   await registerSecureSettings(stack);
   const exitCode = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
   saveStatus(resultsFolder, "preview.txt", exitCode === 0 ? "passed" : "failed");
-  return exitCode === 0 ? exitCodes.success : exitCodes.error;
+  // Pulumi's preview of a blocked plan succeeds, although its update cannot.
+  const plan = parseJson(readIfPresent(env.PHOEBE_SAVE_PLAN) ?? "");
+  const isBlocked = [valueAt(plan, "prevented", "blocked") ?? []].flat().length > 0;
+  return exitCode === 0 && !isBlocked ? exitCodes.success : exitCodes.error;
 }
 
 /** Replaces an earlier result, so that a job that dies does not look as if it had passed. */
@@ -193,21 +231,31 @@ async function runAndRecord(
   return exitCode;
 }
 
-/** Prints the results as Markdown, or posts them on a GitHub pull request. */
+function readResults(folder: string): Results {
+  const files = sections
+    .flatMap(({ file }) => [file, `${file}.status`])
+    .concat(diffFile, releaseDiffFile);
+  assertNotCommitted(projectRoot, ...files.map((file) => join(folder, file)));
+  const contents = files
+    .filter((file) => existsSync(join(folder, file)))
+    .map((file) => [file, readFileSync(join(folder, file), "utf8")]);
+  return Object.fromEntries(contents);
+}
+
+/**
+ * Prints the results as Markdown, or posts them on a GitHub pull request. The previews of several
+ * stacks are in `stacks/<name>/`.
+ */
 export async function comment(
   resultsFolder: string,
   options: { pullRequest?: string },
 ): Promise<void> {
-  const files = sections
-    .flatMap(({ file }) => [file, `${file}.status`])
-    .concat(diffFile, releaseDiffFile);
   // The comment would publish the file that a link leads to, or a forged result.
   assertNoCommittedLinkIn(resultsFolder);
-  assertNotCommitted(projectRoot, ...files.map((file) => join(resultsFolder, file)));
-  const contents = files
-    .filter((file) => existsSync(join(resultsFolder, file)))
-    .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
-  const text = formatComment(Object.fromEntries(contents), runUrl());
+  const previews = globSync("stacks/*", { cwd: resultsFolder })
+    .sort()
+    .map((folder) => [basename(folder), readResults(join(resultsFolder, folder))] as const);
+  const text = formatComment(readResults(resultsFolder), runUrl(), new Map(previews));
   if (!options.pullRequest) return console.log(text);
 
   const marker = `phoebe: /${locateInRepository(projectRoot).prefix}`;

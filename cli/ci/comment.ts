@@ -3,7 +3,7 @@
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { type NodeDiff, nodeDiffsSchema } from "../config-edits.ts";
-import { codeBlock, maxLength } from "./code-block.ts";
+import { codeBlock, maxLength, plainName } from "./code-block.ts";
 import { groupDiff, summarizeDiff } from "./config-diff.ts";
 import { summarizeReleases } from "./release-diff.ts";
 
@@ -42,14 +42,32 @@ export type Results = Partial<
 /** Every pull request gets these checks, so the lack of one is not a pass. */
 const required: readonly ResultFile[] = ["render.txt", "validation.txt"];
 
-type Section = (typeof sections)[number] & { readonly status: Status; readonly text?: string };
+interface Section {
+  readonly file: ResultFile;
+  readonly title: string;
+  readonly language: string;
+  readonly status: Status;
+  readonly text?: string;
+}
 
 /**
  * Returns Markdown: the verdict, then each result. The results are untrusted, so they appear only
- * inside code blocks, except for counts, and validated chart names and version numbers.
+ * inside code blocks, except for counts, and validated names and version numbers.
+ *
+ * @param previews - The results of `ci preview` by stack, in a project with several stacks.
  */
-export function formatComment(results: Results, runUrl?: string): string {
-  const all = sections.flatMap((section) => readSection(section, results) ?? []);
+export function formatComment(
+  results: Results,
+  runUrl?: string,
+  previews: ReadonlyMap<string, Results> = new Map(),
+): string {
+  const all = sections.flatMap((section) => [
+    ...[...previews].flatMap(([stack, own]) => {
+      const found = !required.includes(section.file) && readSection(section, own);
+      return found ? { ...found, title: `${found.title} of ${plainName(stack)}` } : [];
+    }),
+    ...[readSection(section, results) ?? []].flat(),
+  ]);
   const shown = all.filter(({ text }) => text !== undefined);
   const parts = shown.map((section) => formatSection(section, maxLength / shown.length));
   const verdict =
@@ -133,7 +151,8 @@ function describePlan(json: string): { status: Status; text: string } {
     const plan = JSON.parse(json) as Plan;
     if (plan.prevented.refusals.length > 0)
       return { status: "failed", text: formatRefusals(plan.prevented.refusals) };
-    return { status: "passed", text: formatPlan(plan).join("\n") || "No node changes." };
+    const status = plan.prevented.blocked.length > 0 ? "failed" : "passed";
+    return { status, text: formatPlan(plan).join("\n") || "No node changes." };
   } catch {
     return { status: "unchecked", text: "The plan cannot be read. See the preview below." };
   }

@@ -41,7 +41,7 @@ export function defineCi(program: PhoebeCommand): void {
     .example("phoebe ci tools /tmp/tools")
     .runs(async () => (await load()).installTools);
   ci.command("check")
-    .description("run validate --rebuild and render --diff, without credentials")
+    .description("run validate --rebuild and render --diff, and fail if a run would be refused")
     .argument(...resultsArgument)
     .requiredOption("--base <commit>", "the commit that the pull request is based on")
     .example("phoebe ci check /tmp/results --base main")
@@ -68,6 +68,7 @@ export function defineCi(program: PhoebeCommand): void {
       "--workflow <file>",
       "the workflow whose preview saved the plan (default: do not download a plan)",
     )
+    .option("--stack <name>", "the stack whose plan to download, if that workflow previews several")
     .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
     .runs(async () => (await loadUp()).merged);
   ci.command("up")
@@ -89,6 +90,7 @@ export function defineCi(program: PhoebeCommand): void {
       "if the run failed, post the outcome on this GitHub pull request instead, using " +
         "GITHUB_TOKEN",
     )
+    .option("--stack <name>", "the stack that the report names (default: that of ci up)")
     .example("phoebe ci report /tmp/results")
     .runs(async () => (await loadUp()).report);
 }

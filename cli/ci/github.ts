@@ -150,28 +150,35 @@ export async function findMergedPullRequest({ api, name }: Repository, commit: s
  * a fork can open a pull request with the same commit, and upload anything.
  *
  * @param workflow - The file name of the workflow that previews pull requests.
+ * @param stack - Selects one of several stacks that the workflow previews.
  * @throws {UserError} If the plan has expired, cannot be downloaded, or may still be saved.
  */
 export async function downloadPlan(
   { api, name }: Repository,
   { number, head, base }: PullRequest,
   workflow: string,
+  stack?: string,
 ): Promise<Buffer | undefined> {
+  const expired = new UserError(
+    `The plan of pull request ${number} has expired, or its checks have never run. ` +
+      "To run without a plan, start the workflow by hand.",
+  );
   const query = { ...name, ...largePages };
   const runs = { ...query, workflow_id: workflow, event: "pull_request", head_sha: head.sha };
   const newestFirst = await api.paginate(`GET ${root}/actions/workflows/{workflow_id}/runs`, runs);
   const own = newestFirst.filter((each) => each.head_repository?.id === base.repo.id);
+  // GitHub deletes a run together with its artifacts. Only a fork's pull request never has one.
+  const isFromFork = head.repo !== undefined && head.repo?.id !== base.repo.id;
+  if (own.length === 0 && !isFromFork) throw expired;
+  const [artifactName, path] = stack
+    ? [`preview-${stack}`, `stacks/${stack}/plan.json`]
+    : ["preview", "plan.json"];
   for (const run of own) {
-    const previews = { ...query, run_id: Number(run.id), name: "preview" };
+    const previews = { ...query, run_id: Number(run.id), name: artifactName };
     const artifacts = await api.paginate(`GET ${root}/actions/runs/{run_id}/artifacts`, previews);
     for (const artifact of artifacts.toSorted((a, b) => b.id - a.id)) {
-      if (artifact.expired) {
-        throw new UserError(
-          `The plan of pull request ${number} has expired. To run without it, start the workflow by hand.`,
-        );
-      }
-      const { data } = await api.request(`GET ${root}/actions/artifacts/${artifact.id}/zip`, name);
-      const plan = await readFromZip(Buffer.from(data), "plan.json");
+      if (artifact.expired) throw expired;
+      const plan = await downloadFile({ api, name }, artifact.id, path);
       if (plan) return plan;
     }
   }
@@ -183,4 +190,24 @@ export async function downloadPlan(
     );
   }
   return undefined;
+}
+
+/** Downloads a file of the newest artifact with this name that a run on a branch has uploaded. */
+export async function downloadNewest(
+  repository: Repository,
+  { artifact, branch, path }: Record<"artifact" | "branch" | "path", string>,
+): Promise<Buffer | undefined> {
+  const query = { ...repository.name, ...largePages, name: artifact };
+  const all = await repository.api.paginate(`GET ${root}/actions/artifacts`, query);
+  // A fork's branch can have the same name.
+  const [newest] = all
+    .filter(({ workflow_run: run }) => run && run.head_repository_id === run.repository_id)
+    .filter(({ expired, workflow_run: run }) => !expired && run?.head_branch === branch)
+    .sort((a, b) => b.id - a.id);
+  return newest && downloadFile(repository, newest.id, path);
+}
+
+async function downloadFile({ api, name }: Repository, artifactId: number, path: string) {
+  const { data } = await api.request(`GET ${root}/actions/artifacts/${artifactId}/zip`, name);
+  return readFromZip(Buffer.from(data), path);
 }

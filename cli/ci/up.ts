@@ -15,7 +15,7 @@ import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { filterText } from "../../lib/util/redact.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { codeBlock } from "./code-block.ts";
+import { codeBlock, plainName } from "./code-block.ts";
 import {
   currentRepository,
   downloadPlan,
@@ -33,18 +33,23 @@ const outcomeFile = "up.json";
 /** How `ci up` has ended. */
 interface Outcome {
   readonly status?: "passed" | "failed";
+  readonly stack?: string;
   /** Whether a saved plan has bound the run. Undefined if `ci up` has not started. */
   readonly hadPlan?: boolean;
+}
+
+interface MergedOptions extends StackOptions {
+  readonly workflow?: string;
 }
 
 /**
  * Finds the pull request that last changed the project, and downloads its saved plan. It prints
  * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one.
  */
-export async function merged(resultsFolder: string, options: { workflow?: string }): Promise<void> {
+export async function merged(resultsFolder: string, options: MergedOptions): Promise<void> {
   prepare(resultsFolder);
   try {
-    await findPlan(resultsFolder, options.workflow);
+    await findPlan(resultsFolder, options);
   } catch (error) {
     // The job ends here, and its report has to say why.
     if (error instanceof UserError) {
@@ -55,13 +60,13 @@ export async function merged(resultsFolder: string, options: { workflow?: string
   }
 }
 
-async function findPlan(resultsFolder: string, workflow: string | undefined): Promise<void> {
+async function findPlan(resultsFolder: string, { workflow, stack }: MergedOptions): Promise<void> {
   const repository = currentRepository();
   const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
   if (!pull) return;
   console.log(`pull-request=${pull.number}`);
 
-  const plan = workflow && (await downloadPlan(repository, pull, workflow));
+  const plan = workflow && (await downloadPlan(repository, pull, workflow, stack));
   if (!plan) return;
   const file = resolve(resultsFolder, "plan.json");
   writeFileSync(file, plan);
@@ -81,7 +86,7 @@ export async function up(
   const ending = resolve(resultsFolder, endingFile);
   const hadPlan = Boolean(process.env.PHOEBE_PLAN);
   const saveOutcome = (status: Outcome["status"]) =>
-    writeFileSync(join(resultsFolder, outcomeFile), JSON.stringify({ status, hadPlan }));
+    writeFileSync(join(resultsFolder, outcomeFile), JSON.stringify({ status, hadPlan, stack }));
   // Replace an earlier result, so that a job that dies does not look as if it had passed.
   prepare(resultsFolder);
   rmSync(ending, { force: true });
@@ -115,7 +120,7 @@ export async function up(
  */
 export async function report(
   resultsFolder: string,
-  { pullRequest }: { pullRequest?: string },
+  options: StackOptions & { pullRequest?: string },
 ): Promise<void> {
   // The report would publish the file that a link leads to, or a forged result.
   assertNoCommittedLinkIn(resultsFolder);
@@ -125,24 +130,35 @@ export async function report(
     join(resultsFolder, endingFile),
   );
   const outcome: Outcome = JSON.parse(readIfPresent(join(resultsFolder, outcomeFile)) || "{}");
-  const text = formatReport(outcome, readIfPresent(join(resultsFolder, endingFile))?.trimEnd());
+  const { pullRequest, stack = outcome.stack } = options;
+  const ending = readIfPresent(join(resultsFolder, endingFile))?.trimEnd();
+  // Without --stack, a job that ends before `ci up` is known only by its workflow.
+  const [name, ...otherNames] = [stack, !options.stack && process.env.GITHUB_WORKFLOW]
+    .filter((each) => typeof each === "string")
+    .map(plainName);
+  const text = formatReport({ ...outcome, stack: name }, ending);
   if (!pullRequest) return console.log(text);
 
-  const marker = `phoebe up: /${locateInRepository(projectRoot).prefix}`;
-  const onlyReplaces = outcome.status === "passed";
-  await postComment(currentRepository(), pullRequest, { marker, text, onlyReplaces });
+  const post = (subject: string | undefined, onlyReplaces: boolean) => {
+    const marker = `phoebe up: /${locateInRepository(projectRoot).prefix} ${subject ?? ""}`.trim();
+    return postComment(currentRepository(), pullRequest, { marker, text, onlyReplaces });
+  };
+  await post(name, outcome.status === "passed");
+  for (const other of otherNames) await post(other, true);
 }
 
 const withoutPlan = "The run was not limited to a saved plan.";
 
 /** Returns Markdown. The ending is untrusted, so it appears only inside a code block. */
-function formatReport({ status, hadPlan }: Outcome, ending: string | undefined): string {
+function formatReport({ status, hadPlan, stack }: Outcome, ending: string | undefined): string {
+  const heading = (icon: string, title: string) =>
+    `### ${icon} ${stack ? `${stack}: ` : ""}${title}`;
   const url = runUrl();
   const log = url ? `[log](${url})` : "log";
   const quoted = ending ? [codeBlock(ending)] : [];
   if (status === "passed") {
     const plan = hadPlan ? "The run kept to the saved plan." : withoutPlan;
-    return ["### ✅ Applied", ...quoted, `<sub>${plan} See the ${log}.</sub>`].join("\n\n");
+    return [heading("✅", "Applied"), ...quoted, `<sub>${plan} See the ${log}.</sub>`].join("\n\n");
   }
 
   const advice = [
@@ -155,5 +171,5 @@ function formatReport({ status, hadPlan }: Outcome, ending: string | undefined):
     `See ${docLink("guides/troubleshoot.md#get-out-of-a-halt-in-ci")}.`,
   ];
   const title = status === "failed" ? "pulumi up has stopped" : "The job did not finish";
-  return [`### ❌ ${title}`, ...quoted, advice.join(" ")].join("\n\n");
+  return [heading("❌", title), ...quoted, advice.join(" ")].join("\n\n");
 }

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { newestTalosVersion } from "../../../../cli/ci/command.ts";
 import { formatComment } from "../../../../cli/ci/comment.ts";
-import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
+import { aboutNodes, blocker, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { pulumiShowingConfig } from "../../../support/fake-programs.ts";
 import { project, stackFile } from "../../../support/project.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
@@ -175,4 +175,12 @@ describe("phoebe integrate", () => {
       expect(stdout).toContain(`//talos/renovate-preset" to "extends" in ${config}`);
     },
   );
+});
+
+test("a blocked plan fails ci preview, and the comment names its stack", async () => {
+  const blocked = [aboutNodes(["c1"], blocker("newer-version", "it runs a newer Talos"))];
+  const plan = JSON.stringify(planWith({ prevented: { blocked } }));
+  const { run } = cliProject({ plan }, { pulumi: '/bin/cp plan "$PHOEBE_SAVE_PLAN"' });
+  expect((await run("ci", "preview", "out/stacks/home")).exitCode).toBe(1);
+  expect((await run("ci", "comment", "out")).stdout).toMatch(/^### ❌ Plan of home failed/);
 });

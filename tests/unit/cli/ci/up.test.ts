@@ -272,7 +272,10 @@ describe("ci merged", () => {
     ],
     [
       "takes no plan from a fork's run",
-      { [runs]: { workflow_runs: [{ ...fork, status: "queued" }] } },
+      {
+        "commits/HEAD/pulls": [{ ...pull, head: { sha: "abc", repo: { id: 2 } } }],
+        [runs]: { workflow_runs: [{ ...fork, status: "queued" }] },
+      },
       withoutPlan,
     ],
     [
@@ -329,6 +332,7 @@ describe("ci merged", () => {
         "actions/runs/10/artifacts": { artifacts: [] },
       },
     ],
+    ["has expired, or its checks have never run", { [runs]: { workflow_runs: [] } }],
     ["actions: read", { [runs]: undefined }],
   ])("fails instead of dropping a plan that it cannot get: %s", async (message, changes) => {
     const stderr = expect.stringContaining(message);
@@ -360,4 +364,29 @@ test.each([
   const { run, writes } = await onGitHub({ "issues/7/comments": [commentOf(marker)] }, files);
   expect((await run("ci", "report", "out", "--pull-request", "7")).exitCode).toBe(0);
   expect(writes).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));
+});
+
+test.each([
+  ["staging", "passed", []],
+  ["staging", "failed", [/^POST .*phoebe up: \/talos\/ staging -->\n### ❌ staging: /s]],
+  ["production", "passed", [/^PATCH \S+\/3 .*### ✅ production: Applied/s]],
+])("only its own stack replaces production's halt: %s has %s", async (stack, status, expected) => {
+  const files = { ".gitignore": "out/\n", "talos/out/up.json": JSON.stringify({ status, stack }) };
+  const comments = [commentOf("phoebe up: /talos/ production"), commentOf("phoebe up: /talos/")];
+  const { run, writes } = await onGitHub({ "issues/7/comments": comments }, files);
+  await run("ci", "report", "out", "--pull-request", "7");
+  expect(writes).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));
+});
+
+test("ci merged downloads the plan of one of several stacks", async () => {
+  const repo = { id: 1, default_branch: "main" };
+  const pull = { number: 7, merged_at: "x", head: { sha: "a" }, base: { ref: "main", repo } };
+  const { run } = await onGitHub({
+    "commits/HEAD/pulls": [pull],
+    "actions/workflows/w/runs": { workflow_runs: [{ id: 10, head_repository: repo }] },
+    "actions/runs/10/artifacts": { artifacts: [{ id: 20 }] },
+    "actions/artifacts/20/zip": zipOf({ "stacks/a/plan.json": "a", "stacks/b/plan.json": "b" }),
+  });
+  const { cwd } = await run("ci", "merged", "o", "--workflow", "w", "--stack", "b");
+  expect(readFileSync(join(cwd, "o/plan.json"), "utf8")).toBe("b");
 });
