@@ -37,6 +37,8 @@ import { Provider } from "@pulumi/kubernetes/provider.js";
 import * as pulumi from "@pulumi/pulumi";
 import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
+import { appliedRecord } from "../lib/operations/team/applied.ts";
+import { finishedRecord } from "../lib/operations/team/follows.ts";
 import { hasTalosCni } from "../lib/rollout/declare.ts";
 import { isControlPlane, type NodeSpec } from "../lib/rollout/model/declared.ts";
 import { UserError } from "../lib/util/errors.ts";
@@ -54,6 +56,7 @@ import { followRun } from "./program/progress.ts";
 import { trackReleases } from "./program/releases.ts";
 import { reportPreview } from "./program/report.ts";
 import { Rollout, RolloutStep } from "./rollout-step.ts";
+import { RunRecord } from "./run-record.ts";
 import { Schematic } from "./schematic.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
@@ -255,6 +258,13 @@ export class TalosCluster extends pulumi.ComponentResource {
     const backup = createStep("backup");
     // After `ready`, so that Pulumi keeps showing a change of versions until the nodes are done.
     new Versions("versions", declared, { parent: this, dependsOn: ready });
+
+    const { applied, finished } = planned.records ?? {};
+    if (applied) new RunRecord("applied", appliedRecord, applied, { parent: this });
+    if (finished) {
+      const dependsOn = this.#finish.then((finish) => [ready, clusterApps, finish]);
+      new RunRecord("finished", finishedRecord, finished, { parent: this, dependsOn });
+    }
 
     const allNodes = [...controlPlane, ...workers];
     const nodeSteps = allNodes.flatMap(({ steps }) => steps);

@@ -101,6 +101,8 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
     minReadySeconds: 1,
     // The operators that would make them pass do not run in a lab.
     healthChecks: [],
+    // A lab has its own state, in which no other stack has run.
+    follows: undefined,
     cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),
     secretValuesFile: inLab("values.json"),

@@ -22,6 +22,7 @@ import type { Apps } from "./apps/types.ts";
 import { identityOf } from "./apps/types.ts";
 import { withCheckName } from "./checks.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
+import { listLeaders } from "./follows.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
 import {
@@ -159,6 +160,7 @@ async function readReferencedFiles(
       installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
     ]),
   );
+  errors.collect(() => listLeaders(root, cluster.follows));
   const patches = errors.collect(() => readPatches(root, cluster, images));
   if (patches) registerSecrets(findPrivateSecrets(root, patches));
   const apps = errors.collect(() => readApps(root, cluster.apps));

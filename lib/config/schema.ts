@@ -323,8 +323,16 @@ export const clusterSchema = z.strictObject({
     .array(healthCheckSchema, { error: "expected a list of checks" })
     .default([])
     .describe(
-      "Your own conditions on Kubernetes objects. They must be true before phoebe drains a " +
+      "Your own conditions on Kubernetes objects, in addition to those in `Pulumi.yaml`. They " +
+        "must be true before phoebe drains a " +
         "node to reboot or remove it. The checks have the same keys as tuppr's health checks.",
+    ),
+  follows: stringMatching(/^[\w.-]+$/, "expected the name of a stack, such as staging")
+    .optional()
+    .describe(
+      "Another stack of the project, such as `staging`. A run is refused until that stack has " +
+        "ended green with the same shared files, and with the versions of Talos, Kubernetes and " +
+        "the charts that this stack is about to get.",
     ),
   patches: z
     .union([path(), z.array(path())], {

@@ -25,6 +25,8 @@ import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
 import type { PlanSources } from "../rollout/plan/sources.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
+import type { Applied } from "./team/applied.ts";
+import type { Finished } from "./team/follows.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
 export interface PlannedStack extends PlannedRun {
@@ -33,6 +35,8 @@ export interface PlannedStack extends PlannedRun {
   readonly apps: ObservedApps;
   /** Undefined if there is no Kubernetes API to ask. */
   readonly flux?: ObservedFlux;
+  /** What a run leaves in Pulumi's state: `applied` when it begins, and `finished` if it succeeds. */
+  readonly records?: { readonly applied?: Applied; readonly finished?: Finished };
 }
 
 type Options = Pick<Connection, "log" | "signal">;

@@ -1,0 +1,172 @@
+/** The checks that involve other checkouts and other stacks, and the records that they rely on. */
+
+import * as pulumi from "@pulumi/pulumi";
+import { findUserCommand } from "../../lib/clients/pulumi-process.ts";
+import { currentProcess } from "../../lib/clients/system.ts";
+import { readApps } from "../../lib/config/apps/read.ts";
+import { releaseKeyOf } from "../../lib/config/apps/types.ts";
+import { parseCluster } from "../../lib/config/cluster.ts";
+import { readLeaders } from "../../lib/config/follows.ts";
+import { readSettingsOffline } from "../../lib/config/resolve-settings.ts";
+import type { Cluster } from "../../lib/config/schema.ts";
+import { readProjectSettings } from "../../lib/config/settings.ts";
+import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
+import { type Applied, appliedRecord, Checkout } from "../../lib/operations/team/applied.ts";
+import {
+  digestFiles,
+  type Finished,
+  finishedOf,
+  finishedRecord,
+  listUntried,
+} from "../../lib/operations/team/follows.ts";
+import { listInputFiles } from "../../lib/operations/team/inputs.ts";
+import { type RecordReader, readRecords } from "../../lib/operations/team/state.ts";
+import { formatFinding } from "../../lib/rollout/format/plan.ts";
+import {
+  applyOverrides,
+  type Finding,
+  refusal,
+  warning,
+  withSeverity,
+} from "../../lib/rollout/model/finding.ts";
+import { createsCluster, impactOf } from "../../lib/rollout/model/plan.ts";
+import { runningNodes } from "../../lib/rollout/observe/running.ts";
+import { allowedNamesOf } from "../../lib/rollout/plan/sources.ts";
+import { repair } from "../../lib/rollout/stop/remedy.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { listFiles, runGit } from "../../lib/util/git.ts";
+import { oneLine } from "../../lib/util/lines.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { abbreviate } from "../../lib/util/strings.ts";
+import { log } from "./log.ts";
+
+type Inputs = ReturnType<typeof listInputFiles>;
+
+/** Adds refusals and the run's records to a plan, and prints warnings. */
+export type TeamCheck = (planned: PlannedStack) => Promise<PlannedStack>;
+
+/**
+ * Begins to read Pulumi's state, so that this overlaps with reading the cluster.
+ *
+ * @returns A function that judges a plan. It throws a `UserError` if the state cannot be read.
+ */
+export function startTeamChecks(cluster: Cluster): TeamCheck {
+  const stack = pulumi.getStack();
+  const { follows } = cluster;
+  const inputs = listInputFiles(projectRoot, cluster);
+  const versioned = listVersioned(inputs);
+  const isFollowed = [...readLeaders(projectRoot).values()].includes(stack);
+  const none: RecordReader = () => undefined;
+  const ownState = versioned.length > 0 || follows ? startReading(stack) : none;
+  const leaderState = follows ? startReading(follows) : none;
+
+  return async (planned) => {
+    const read = await ownState;
+    if (read instanceof UserError) throw read;
+    const { findings, applied } = checkCheckout(planned, inputs, versioned, read(appliedRecord));
+    let finished: Finished | undefined;
+    if (follows || isFollowed) {
+      const own = read(finishedRecord);
+      finished = finishedOf(planned.stack, digestFiles(projectRoot, inputs.all), own);
+      const state = { own, finished, leader: await leaderState };
+      if (follows) findings.push(...checkLeader(planned, inputs, follows, state));
+    }
+    const allowed = { allow: allowedNamesOf(planned), allowedForRun: planned.allowedForRun };
+    const judged = applyOverrides(findings, allowed);
+    for (const each of withSeverity("warning", judged)) log("warn", formatFinding(each));
+    const { plan } = planned;
+    const refusals = [...plan.prevented.refusals, ...withSeverity("refusal", judged)];
+    const prevented = { ...plan.prevented, refusals };
+    return { ...planned, plan: { ...plan, prevented }, records: { applied, finished } };
+  };
+}
+
+function startReading(stack: string): Promise<RecordReader | UserError> {
+  const organization = pulumi.getOrganization();
+  // A self-managed backend has no organizations, and older ones accept no qualified name.
+  const prefix = organization === "organization" ? "" : `${organization}/${pulumi.getProject()}/`;
+  return readRecords(projectRoot, prefix + stack).catch(
+    ({ message }: Error) =>
+      new UserError(`Cannot read the state of the stack ${stack}: ${message}`),
+  );
+}
+
+/** Lists the stack's files that git does not ignore. Empty before the repository's first commit. */
+function listVersioned({ all }: Inputs): string[] {
+  if (runGit(projectRoot, "rev-parse", "--verify", "HEAD").status !== 0) return [];
+  const hasDefaults = Object.keys(readProjectSettings(projectRoot)).length > 0;
+  const files = [
+    ...(process.env.PULUMI_OPTION_CONFIG_FILE ? [] : [`Pulumi.${pulumi.getStack()}.yaml`]),
+    ...(hasDefaults ? ["Pulumi.yaml"] : []),
+    ...all,
+  ];
+  const paths = files.map((file) => `:(literal)${file}`);
+  const known = new Set(
+    files.length > 0
+      ? listFiles(projectRoot, "--cached", "--others", "--exclude-standard", "--", ...paths)
+      : [],
+  );
+  return files.filter((file) => known.has(file));
+}
+
+/** Whether a file may hold objects. The apps no longer list a file that was deleted. */
+const manifestTest =
+  ({ all, manifests }: Inputs) =>
+  (file: string) =>
+    manifests.includes(file) || (!all.includes(file) && /\/(manifests|after)\//.test(file));
+
+function checkCheckout(
+  { plan: { work, shown }, stack }: PlannedStack,
+  inputs: Inputs,
+  versioned: readonly string[],
+  previous: Applied | undefined,
+): { findings: Finding[]; applied?: Applied } {
+  const hasWork =
+    work.actions.some(({ type }) => type !== "verify") ||
+    work.kubernetesUpgrade !== undefined ||
+    shown.releases.some(({ effect }) => effect !== "next-install");
+  // A run without work starts no record, so that it shows no change.
+  if (versioned.length === 0 || (!previous && !hasWork)) return { findings: [] };
+
+  const isManifest = manifestTest(inputs);
+  const checkout = new Checkout(projectRoot, versioned, stack.bundle.certs.os.key);
+  const { record, changed } = checkout.record(previous, currentProcess().name);
+  if (!hasWork && !changed.some(isManifest)) return { findings: [], applied: previous };
+  return { findings: checkout.findUndone(previous), applied: record };
+}
+
+function checkLeader(
+  { plan, declared, observed }: PlannedStack,
+  inputs: Inputs,
+  name: string,
+  state: { own?: Finished; finished: Finished; leader: RecordReader | UserError },
+): Finding[] {
+  const cluster = parseCluster(readSettingsOffline(`Pulumi.${name}.yaml`).settings);
+  const running = runningNodes(declared, observed).map((each) => each.observedNode.talosVersion);
+  const installed = plan.work.actions.filter((action) => impactOf(action) === "install");
+  const hasReleases = plan.shown.releases.length > 0;
+  const untried = listUntried({
+    plan,
+    files: state.finished.files,
+    isManifest: manifestTest(inputs),
+    installs: declared.nodes
+      .filter((node) => installed.some(({ hostname }) => hostname === node.hostname))
+      .map(({ talosVersion }) => talosVersion)
+      .filter((version) => !running.includes(version)),
+    createsWith: createsCluster(plan.work) ? declared.kubernetesVersion : undefined,
+    own: state.own,
+    leader: {
+      files: digestFiles(projectRoot, listInputFiles(projectRoot, cluster).all),
+      releases: hasReleases ? readApps(projectRoot, cluster.apps).releases.map(releaseKeyOf) : [],
+      finished: state.leader instanceof UserError ? undefined : state.leader(finishedRecord),
+    },
+  });
+  if (untried.length === 0) return [];
+
+  const cause = state.leader instanceof UserError ? `. ${oneLine(state.leader.message)}` : "";
+  const message = `${pulumi.getStack()} follows ${name}, which has not ended green with ${abbreviate(untried)}${cause}`;
+  const first = repair(`Apply the same files and versions to the stack ${name} first.`);
+  // A pull request is previewed before any stack has its changes, and has to save its plan.
+  const isPreview = findUserCommand()?.subcommand === "preview";
+  return [isPreview ? warning(message, first) : refusal("follows", message, first)];
+}

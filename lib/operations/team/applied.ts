@@ -1,0 +1,224 @@
+/**
+ * Keeps a checkout that is behind from undoing a colleague's work.
+ *
+ * Each run records which commit has given each setting its value, and which values it had before. A
+ * later run is refused if it takes a setting back to an earlier value, although its checkout has
+ * never had the applied one. Contents are compared rather than commits, because a squash merge and a
+ * rebase replace the commit. After `git revert`, the history has the applied value.
+ */
+
+import { createHmac } from "node:crypto";
+import { hostname } from "node:os";
+import { join } from "node:path";
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import { z } from "zod";
+import { type Finding, refusal } from "../../rollout/model/finding.ts";
+import { repair } from "../../rollout/stop/remedy.ts";
+import { runGit } from "../../util/git.ts";
+import { oneLine } from "../../util/lines.ts";
+import { exists, readText } from "../../util/reader.ts";
+import { parseJson } from "../../util/stored.ts";
+import { abbreviate, sha256 } from "../../util/strings.ts";
+import { isMapping, valueAt } from "../../util/values.ts";
+import { contentOf } from "./inputs.ts";
+import type { RecordKind } from "./state.ts";
+
+/** The last edit of one setting. `key` and the values are digests, and "" is an absent value. */
+const editSchema = z.object({
+  file: z.string(),
+  key: z.string(),
+  value: z.string(),
+  earlier: z.array(z.string()),
+  /** The checkout's commit, and its time in seconds since the Unix epoch. */
+  commit: z.string().regex(/^[0-9a-f]+$/),
+  time: z.number(),
+  /** False if only the working tree had the value. */
+  isCommitted: z.boolean(),
+  operator: z.string(),
+  /** Identifies the clone. */
+  clone: z.string(),
+});
+type Edit = z.infer<typeof editSchema>;
+
+function unpack(packed: string): Edit[] | undefined {
+  try {
+    const json = inflateRawSync(Buffer.from(packed, "base64")).toString();
+    return z.array(editSchema).parse(parseJson(json));
+  } catch {
+    return undefined;
+  }
+}
+
+/** The edits are packed into one string, which Pulumi's diff does not spell out. */
+const appliedSchema = z.object({ edits: z.string().refine((packed) => unpack(packed)) });
+/** What runs have begun to apply. */
+export type Applied = z.infer<typeof appliedSchema>;
+
+export const appliedRecord: RecordKind<Applied> = {
+  type: "phoebe:index:Applied",
+  format: { version: 1, schema: appliedSchema },
+};
+
+const maxEarlierValues = 8;
+
+/** Returns the values in a document by their paths. A list's order does not count. */
+function settingsIn(value: unknown, path: string): [string, unknown][] {
+  const below = (name: unknown) => `${path}/${JSON.stringify(name)}`;
+  if (isMapping(value) && Object.keys(value).length > 0)
+    return Object.entries(value).flatMap(([key, child]) => settingsIn(child, below(key)));
+  if (!Array.isArray(value)) return [[path, value]];
+  return value.flatMap((item) => {
+    const name = valueAt(item, "hostname") ?? valueAt(item, "name");
+    return name === undefined ? [[below(item), true]] : settingsIn(item, below(name));
+  });
+}
+
+const nameOf = (document: unknown) =>
+  JSON.stringify(
+    [["kind"], ["name"], ["metadata", "name"]].map((path) => valueAt(document, ...path)),
+  );
+
+/** The settings in a stack's files, and the git history of those files. */
+export class Checkout {
+  readonly #root: string;
+  readonly #key: string;
+  /** By file, and by the digest of a setting's path. */
+  readonly #settings: ReadonlyMap<string, ReadonlyMap<string, string>>;
+  readonly #committed = new Map<string, ReadonlyMap<string, string>>();
+
+  /**
+   * @param root - A project in a repository that has a commit.
+   * @param key - A secret, which keeps others from guessing a value from its digest.
+   */
+  constructor(root: string, files: readonly string[], key: string) {
+    this.#root = root;
+    this.#key = key;
+    this.#settings = new Map(files.map((file) => [file, this.#parse(file, readText(root, file))]));
+  }
+
+  /** Returns the record of a run that applies this checkout, and the files that it changes. */
+  record(previous: Applied | undefined, operator: string): { record: Applied; changed: string[] } {
+    // A file that the stack has only stopped using keeps its content, so it has no edits.
+    const old = editsIn(previous).filter(
+      ({ file }) => this.#settings.has(file) || !exists(join(this.#root, file)),
+    );
+    const edits = new Map(old.map((edit) => [`${edit.key} ${edit.file}`, edit]));
+    const current = [...this.#settings].flatMap(([file, settings]) =>
+      [...settings.keys()].map((key) => ({ file, key })),
+    );
+    const [commit = "", time] = this.#git("log", "-1", "--no-show-signature", "--format=%H%n%ct");
+    const author = { commit, time: Number(time), operator, clone: this.#clone() };
+    const changed = new Set<string>();
+    for (const { file, key } of [...old, ...current]) {
+      const { value: before = "", earlier = [] } = edits.get(`${key} ${file}`) ?? {};
+      const value = this.#valueOf({ file, key });
+      if (value === before) continue;
+      changed.add(file);
+      edits.set(`${key} ${file}`, {
+        file,
+        key,
+        value,
+        ...author,
+        earlier: [...new Set([before, ...earlier])].slice(0, maxEarlierValues),
+        isCommitted: this.#valueAt("HEAD", { file, key }) === value,
+      });
+    }
+    const packed = deflateRawSync(JSON.stringify([...edits.values()])).toString("base64");
+    const record = previous && changed.size === 0 ? previous : { edits: packed };
+    return { record, changed: [...changed] };
+  }
+
+  /** Refuses to take back the applied edits that this checkout has never had. */
+  findUndone(applied: Applied | undefined): Finding[] {
+    const undone = editsIn(applied).filter((edit) => {
+      const value = this.#valueOf(edit);
+      const hasMoved = () =>
+        [...this.#settings.values()].some((each) => each.get(edit.key) === edit.value);
+      return value !== edit.value && edit.earlier.includes(value) && !hasMoved();
+    });
+    const byRun = Map.groupBy(undone, (edit) => `${edit.commit} ${edit.isCommitted} ${edit.clone}`);
+    return [...byRun.values()].flatMap((edits) => {
+      const run = edits[0] as Edit;
+      if (this.#mayHaveSeen(run)) return [];
+      const files = [...Map.groupBy(edits, ({ file }) => file)]
+        .filter(([file, own]) => {
+          const commits = this.#commitsSince(run.time, file);
+          return own.some(
+            (edit) => !commits.some((each) => this.#valueAt(each, edit) === edit.value),
+          );
+        })
+        .map(([file]) => file);
+      return files.length > 0 ? refuseUndoing(run, files) : [];
+    });
+  }
+
+  /** Whether all edits of a run are known here, are the user's own, or precede a shallow history. */
+  #mayHaveSeen({ commit, time, isCommitted, clone }: Edit): boolean {
+    const succeeds = (...args: string[]) => runGit(this.#root, ...args).status === 0;
+    if (isCommitted && succeeds("merge-base", "--is-ancestor", commit, "HEAD")) return true;
+    // The user has discarded the edit, or has amended or dropped its commit.
+    const isOnNoBranch = () => this.#git("for-each-ref", "--contains", commit).length === 0;
+    if (clone === this.#clone() && (!isCommitted || isOnNoBranch())) return true;
+    return (
+      this.#git("rev-parse", "--is-shallow-repository")[0] === "true" &&
+      this.#git("log", "--no-show-signature", "--max-parents=0", "--format=%ct").some(
+        (oldest) => Number(oldest) > time,
+      )
+    );
+  }
+
+  /** Lists the commits that have every version of a file since a time. */
+  #commitsSince(time: number, file: string): string[] {
+    const options = ["--full-history", `--max-age=${time}`];
+    const commits = this.#git("rev-list", ...options, "HEAD", "--", `:(literal)${file}`);
+    return ["HEAD", ...commits.flatMap((commit) => [commit, `${commit}^`])];
+  }
+
+  #valueOf({ file, key }: Pick<Edit, "file" | "key">): string {
+    return this.#settings.get(file)?.get(key) ?? "";
+  }
+
+  #valueAt(commit: string, { file, key }: Pick<Edit, "file" | "key">): string {
+    const name = `${commit}:./${file}`;
+    // git prints nothing for a file that the commit lacks.
+    const settings =
+      this.#committed.get(name) ??
+      this.#parse(file, runGit(this.#root, "cat-file", "blob", name).stdout);
+    this.#committed.set(name, settings);
+    return settings.get(key) ?? "";
+  }
+
+  #parse(file: string, text: string): Map<string, string> {
+    const digest = (value: unknown) =>
+      createHmac("sha256", this.#key)
+        .update(String(JSON.stringify(value)))
+        .digest("base64url")
+        .slice(0, 8);
+    const documents = text ? contentOf(file, text) : [];
+    const settings = documents.flatMap((document) => settingsIn(document, nameOf(document)));
+    return new Map(settings.map(([path, value]) => [digest(path), digest(value)]));
+  }
+
+  #clone(): string {
+    const [folder] = this.#git("rev-parse", "--path-format=absolute", "--git-common-dir");
+    return sha256(`${hostname()} ${folder}`).slice(0, 12);
+  }
+
+  #git(...args: string[]): string[] {
+    return runGit(this.#root, ...args)
+      .stdout.split("\n")
+      .filter(Boolean);
+  }
+}
+
+const editsIn = (applied: Applied | undefined) => (applied && unpack(applied.edits)) ?? [];
+
+function refuseUndoing({ commit, isCommitted, operator }: Edit, files: readonly string[]): Finding {
+  const source = isCommitted ? `the commit ${commit.slice(0, 10)}` : "uncommitted files";
+  const message =
+    `this run would undo changes to ${abbreviate(files)}. ${operator} has applied them from ` +
+    `${source}, and this checkout has never had them`;
+  const pull =
+    "Update the checkout, as with git pull. If the changes are not pushed yet, wait for them.";
+  return refusal("behind-checkout", oneLine(message), repair(pull));
+}

@@ -1,0 +1,66 @@
+/** Lists and parses the files that a stack is made from. Paths are relative to the project. */
+
+import { realpathSync } from "node:fs";
+import { basename, join, relative } from "node:path";
+import { listTree, patchDirectoriesOf, patchFoldersOf } from "../../config/machines/patches.ts";
+import type { Cluster } from "../../config/schema.ts";
+import { attempt, UserError } from "../../util/errors.ts";
+import { exists, isFolder, readText } from "../../util/reader.ts";
+import { stringsIn, valueAt } from "../../util/values.ts";
+import { parseDocuments } from "../../util/yaml.ts";
+
+/** A stack's files, with symbolic links resolved. */
+export interface InputFiles {
+  readonly all: readonly string[];
+  /** The files of Kubernetes objects. Pulumi applies them, so a plan does not list their changes. */
+  readonly manifests: readonly string[];
+}
+
+const isRelease = (file: string) => /^release\.ya?ml$/.test(basename(file));
+
+/** Whether a file in `phoebe:apps` may hold Kubernetes objects that Pulumi keeps up to date. */
+const isManifest = (file: string) =>
+  /\.(ya?ml|json)$/.test(file) && !/^(release|values|flux)\./.test(basename(file));
+
+/** Lists the patches that a stack's nodes get, their schematics, and the files of the apps. */
+export function listInputFiles(root: string, cluster: Cluster): InputFiles {
+  const filesIn = (folder: string) =>
+    (exists(join(root, folder)) ? listTree(root, folder) : [])
+      .filter((name) => !/(^|\/)\./.test(name))
+      .map((name) => join(folder, name));
+  const layers = [...new Set(cluster.nodes.flatMap(patchFoldersOf))];
+  const patches = patchDirectoriesOf(cluster)
+    .flatMap((directory) => layers.flatMap((layer) => filesIn(join(directory, layer))))
+    .filter((file) => /\.ya?ml$/.test(file));
+  const schematics = cluster.nodes.flatMap((node) => node.schematic ?? cluster.schematic ?? []);
+  const apps = [cluster.apps].flat().flatMap(filesIn);
+  const values = apps
+    .filter(isRelease)
+    .flatMap((file) => contentOf(file, readText(root, file)))
+    .flatMap((release) =>
+      stringsIn([valueAt(release, "valuesFiles"), valueAt(release, "helmRelease")]),
+    );
+
+  const resolve = (files: readonly string[]) => {
+    const existing = files.filter((file) => exists(join(root, file)) && !isFolder(root, file));
+    const real = existing.map((file) =>
+      relative(realpathSync(root), realpathSync(join(root, file))),
+    );
+    return [...new Set(real)].sort();
+  };
+  return {
+    all: resolve([...patches, ...schematics, ...apps, ...values]),
+    manifests: resolve(apps.filter(isManifest)),
+  };
+}
+
+/** Longer files, such as a bundle of CRDs, would take too long to parse in every run. */
+const maxParsedLength = 65_536;
+
+/** Returns a file's documents, so that comments and line endings do not count, or else its text. */
+export function contentOf(file: string, text: string): unknown[] {
+  const isParsed = /\.(ya?ml|json)$/.test(file) && text.length <= maxParsedLength;
+  const documents = isParsed && attempt(() => parseDocuments(file, text));
+  if (!documents || documents instanceof UserError) return [text.replace(/^\uFEFF|\r(?=\n)/g, "")];
+  return documents.flatMap(({ content }) => (content === null ? [] : [content]));
+}

@@ -1,0 +1,120 @@
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, expect, test, vi } from "vitest";
+import { type Applied, Checkout } from "../../../../lib/operations/team/applied.ts";
+import { git, project } from "../../../support/project.ts";
+
+afterEach(() => void vi.unstubAllEnvs());
+
+const files = ["a.yaml", "disk.yaml"];
+const disk = "kind: UserVolumeConfig\nname: data\n";
+
+/** Ada's repository, whose first commit is applied. Each commit is a minute after the last. */
+function team() {
+  const ada = project({ "a.yaml": "x: 1\ny: 1\n" });
+  let [time, applied] = [1_700_000_000, undefined as Applied | undefined];
+  const inTime = (root: string, ...args: string[]) => {
+    time += 60;
+    vi.stubEnv("GIT_COMMITTER_DATE", `${time} +0000`);
+    git(root, ...args);
+  };
+  const edit = (root: string, file: string, text?: string) =>
+    text ? writeFileSync(join(root, file), text) : rmSync(join(root, file));
+  const commit = (root: string, file: string, text?: string) => {
+    edit(root, file, text);
+    git(root, "add", ".");
+    inTime(root, "commit", "--message=Edit");
+  };
+  /** Returns the refusals, and records the run if there are none. */
+  const up = (root: string) => {
+    const checkout = new Checkout(
+      root,
+      files.filter((file) => existsSync(join(root, file))),
+      "key",
+    );
+    const refusals = checkout.findUndone(applied).map(({ message }) => message);
+    if (refusals.length === 0) applied = checkout.record(applied, "ada@laptop").record;
+    return refusals;
+  };
+  const clone = (...options: string[]) => {
+    const folder = join(project(), "clone");
+    git(ada, "clone", ...options, `file://${ada}`, folder);
+    return folder;
+  };
+  git(ada, "init", "--initial-branch=main");
+  commit(ada, "README.md", "first");
+  up(ada);
+  return { ada, edit, commit, inTime, up, clone };
+}
+
+test.each([
+  ["a new file", "disk.yaml", disk],
+  ["a changed value in the file that it edits", "a.yaml", "x: 2\ny: 1\n"],
+  ["a removed value", "a.yaml", "y: 1\n"],
+])("a checkout that is behind must not undo %s", (_, file, text) => {
+  const { ada, commit, up, clone } = team();
+  const clones = [clone(), clone("--depth=1")];
+  commit(ada, file, text);
+  expect(up(ada)).toEqual([]);
+  for (const bob of clones) {
+    commit(bob, "a.yaml", "x: 1\ny: 1\nz: 1\n");
+    expect(up(bob)).toEqual([expect.stringContaining(`${file}. ada@laptop has applied`)]);
+  }
+});
+
+test("an older commit of the same clone is behind too", () => {
+  const { ada, commit, up } = team();
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  git(ada, "checkout", "HEAD^");
+  expect(up(ada)).toHaveLength(1);
+});
+
+test("a checkout that lacks a revert must not apply the reverted value again", () => {
+  const { ada, commit, inTime, up, clone } = team();
+  commit(ada, "a.yaml", "x: 2\ny: 1\n");
+  up(ada);
+  const bob = clone();
+  inTime(ada, "revert", "--no-edit", "HEAD");
+  expect(up(ada)).toEqual([]);
+  expect(up(bob)).toHaveLength(1);
+});
+
+test.each([[[]], [["--depth=1"]]])("a revert passes in a clone with %j", (options) => {
+  const { ada, commit, inTime, up, clone } = team();
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  inTime(ada, "revert", "--no-edit", "HEAD");
+  expect(up(clone(...options))).toEqual([]);
+});
+
+test.each(["squash", "rebase"])("a %s passes, and so does its revert", (merge) => {
+  const { ada, commit, inTime, up, clone } = team();
+  git(ada, "checkout", "-b", "topic");
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  git(ada, "checkout", "main");
+  commit(ada, "a.yaml", "x: 1\ny: 2\n");
+  if (merge === "rebase") inTime(ada, "cherry-pick", "topic");
+  else commit(ada, "disk.yaml", disk);
+  expect(up(clone("--single-branch"))).toEqual([]);
+  inTime(ada, "revert", "--no-edit", "HEAD");
+  expect(up(clone("--single-branch"))).toEqual([]);
+});
+
+test("only its author may discard an uncommitted edit", () => {
+  const { ada, edit, up, clone } = team();
+  edit(ada, "disk.yaml", disk);
+  up(ada);
+  expect(up(clone())).toEqual([expect.stringContaining("uncommitted files")]);
+  edit(ada, "disk.yaml");
+  expect(up(ada)).toEqual([]);
+});
+
+test("its author may drop a commit that no branch has", () => {
+  const { ada, commit, up } = team();
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  git(ada, "reset", "--hard", "HEAD^");
+  expect(up(ada)).toEqual([]);
+});

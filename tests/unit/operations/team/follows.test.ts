@@ -1,0 +1,133 @@
+import { expect, test } from "vitest";
+import { parseCluster } from "../../../../lib/config/cluster.ts";
+import { listLeaders } from "../../../../lib/config/follows.ts";
+import type { Stack } from "../../../../lib/config/load.ts";
+import {
+  digestFiles,
+  type Finished,
+  type Following,
+  finishedOf,
+  listUntried,
+} from "../../../../lib/operations/team/follows.ts";
+import { listInputFiles } from "../../../../lib/operations/team/inputs.ts";
+import type { Action } from "../../../../lib/rollout/model/plan.ts";
+import { defaultSettings, project, stackFile } from "../../../support/project.ts";
+import { planWith, upgrade } from "../../rollout/plan/plans.ts";
+
+const edit: Action = {
+  type: "config",
+  mode: "live",
+  tryFirst: false,
+  changes: [],
+  hostname: "w1",
+  phase: "apply",
+};
+const green: Finished = {
+  files: { shared: "old" },
+  before: {},
+  talos: [upgrade.from],
+  kubernetes: "v1.37.3",
+  charts: { "a/b": "1.0.0" },
+};
+const planOf = (...actions: Action[]) => planWith({ work: { actions } });
+const chartPlan = (name: string, to: string) =>
+  planWith({ shown: { releases: [{ name, from: "1.0.0", to, values: [], effect: [] }] } });
+const leaderWith = (files: Finished["files"], finished: Finished | undefined) => ({
+  leader: { files, releases: ["a/b"], finished },
+});
+const edited = { files: { shared: "new" }, ...leaderWith({ shared: "new" }, green) };
+const toTalos: Action = { ...upgrade, hostname: "c1", phase: "upgrade" };
+
+test.each<[string, Partial<Following>, string[]]>([
+  ["an edited shared file", edited, ["shared"]],
+  ["a deleted shared file", { files: {}, ...leaderWith({}, green) }, ["shared"]],
+  [
+    "a first run, before the leader's",
+    { own: undefined, ...leaderWith(green.files, undefined) },
+    ["shared"],
+  ],
+  [
+    "a shared manifest, which no plan lists",
+    { ...edited, plan: planOf(), isManifest: () => true },
+    ["shared"],
+  ],
+  ["a new Talos", { plan: planOf(toTalos) }, [`Talos ${upgrade.to}`]],
+  ["a new node with a new Talos", { installs: ["v1.15.0"] }, ["Talos v1.15.0"]],
+  [
+    "a new Kubernetes",
+    {
+      plan: planWith({
+        work: { kubernetesUpgrade: { from: "v1.37.3", to: "v1.37.4", manifests: [] } },
+      }),
+    },
+    ["Kubernetes v1.37.4"],
+  ],
+  ["a new chart", { plan: chartPlan("a/b", "1.1.0") }, ["a/b 1.1.0"]],
+])("the leader goes first with %s", (_, changes, expected) => {
+  expect(untriedWith(changes)).toEqual(expected);
+});
+
+test.each<[string, Partial<Following>]>([
+  [
+    "a file that the leader has ended green with",
+    { ...edited, ...leaderWith(edited.files, { ...green, files: edited.files }) },
+  ],
+  [
+    "a version that the leader has",
+    { plan: planOf(toTalos), ...leaderWith(green.files, { ...green, talos: [upgrade.to] }) },
+  ],
+  [
+    "its own file, whatever the leader's state",
+    { files: { ...green.files, own: "a" }, ...leaderWith(green.files, undefined) },
+  ],
+  ["its own release", { plan: chartPlan("only/here", "1.1.0") }],
+  ["a reverted file", { ...edited, own: { ...green, before: { shared: "new" } } }],
+  ["a reverted Talos", { plan: planOf({ ...toTalos, isDowngrade: true } as Action) }],
+  ["a reverted chart", { plan: chartPlan("a/b", "0.9.0") }],
+  ["a repair", { ...edited, plan: planOf({ ...edit, phase: "repair" }) }],
+  ["a run without work", { ...edited, plan: planOf() }],
+])("a stack is not held back for %s", (_, changes) => {
+  expect(untriedWith(changes)).toEqual([]);
+});
+
+function untriedWith(changes: Partial<Following>): string[] {
+  return listUntried({
+    plan: planOf(edit),
+    files: green.files,
+    isManifest: () => false,
+    installs: [],
+    own: green,
+    ...leaderWith(green.files, green),
+    ...changes,
+  });
+}
+
+test("to apply a reverted change again is no revert", () => {
+  const stack = { ...parseCluster(defaultSettings), releases: [] } as unknown as Stack;
+  const changed = finishedOf(stack, { shared: "new" }, green);
+  expect(changed.before).toEqual({ shared: "old" });
+  expect(finishedOf(stack, green.files, changed).before).toEqual({});
+});
+
+test("a stack's files leave out the patches that none of its nodes gets", () => {
+  const root = project({ "patches/groups/storage/a.yaml": "a: 1" });
+  expect(listInputFiles(root, parseCluster(defaultSettings)).all).toEqual([
+    "apps/kube-system/cilium/release.yaml",
+    "patches/global/time.yaml",
+    "schematic.yaml",
+  ]);
+});
+
+test("a comment and line endings do not change a file's digest", () => {
+  const digestOf = (text: string) => digestFiles(project({ "a.yaml": text }), ["a.yaml"]);
+  expect(digestOf("\uFEFF# why\r\na: 1\r\n")).toEqual(digestOf("a: 1\n"));
+  expect(digestOf("a: 2\n")).not.toEqual(digestOf("a: 1\n"));
+});
+
+test.each([
+  ["stagin", /no Pulumi.stagin.yaml.*staging/s],
+  ["staging", /follow itself/],
+])("follows: %s is refused", (follows, message) => {
+  const root = project({ "Pulumi.staging.yaml": stackFile({ follows: "staging" }) });
+  expect(() => listLeaders(root, follows)).toThrow(message);
+});
