@@ -177,11 +177,13 @@ const ignoresBudgets = ({ status, metadata }: Pod) =>
 export const protects = (budget: Budget, pod: Pod) =>
   covers(budget, pod) && isDrained(pod) && !ignoresBudgets(pod) && refusesEviction(budget, pod);
 
+/** @see `Create` in Kubernetes's pkg/registry/core/pod/storage/eviction.go */
 function refusesEviction({ spec, status }: Budget, pod: Pod): boolean {
   if (status?.disruptionsAllowed !== 0) return false;
   if (isPodReady(pod)) return true;
   if (spec.unhealthyPodEvictionPolicy === "AlwaysAllow") return false;
-  return status.currentHealthy < status.desiredHealthy;
+  // A pod that is not Ready bypasses only a budget that wants some healthy pods, and has them.
+  return status.desiredHealthy === 0 || status.currentHealthy < status.desiredHealthy;
 }
 
 /** Lists all pods, on any node, that share a disruption budget with one of these pods. */

@@ -211,7 +211,8 @@ export class Workloads {
       ? this.#budgetStatusOf(app)
       : this.#replicaBudgetOf(app)?.status;
     const isProtected = status && !pod.isTerminating && pod.startedAt !== Infinity;
-    if (isProtected && status.currentHealthy - Number(pod.isReady) < status.desiredHealthy) {
+    const isSpare = status && !pod.isReady && status.currentHealthy >= (status.desiredHealthy || 1);
+    if (isProtected && status.disruptionsAllowed === 0 && !isSpare) {
       if (app.migrationSeconds)
         this.#cluster.scheduler.after(app.migrationSeconds, () => this.#migrate(pod));
       return false;

@@ -39,6 +39,12 @@ test.each<[string, Pod, Budget[], string]>([
     [budget({}, { currentHealthy: 2, desiredHealthy: 2, expectedPods: 3 })],
     "because 2 of its 3 pods are ready",
   ],
+  [
+    "a broken single replica whose budget wants no healthy pod",
+    unready,
+    [budget({}, { currentHealthy: 0, desiredHealthy: 0, expectedPods: 1 })],
+    "because 0 of its 1 pods are ready",
+  ],
   ["overlapping budgets", pod(), [open, open], "select the same pod"],
   ["a pod without an owner", pod(bare), [], "no controller"],
   ["an owner that is no controller", pod({ ownerReferences: [{}] }), [], "no controller"],
