@@ -341,6 +341,7 @@ describe("a deletion", () => {
     ["check/deleted-data/customresourcedefinition/widgets.example.com", crd],
     ["check/deleted-data/persistentvolumeclaim/system/photos", claim],
     ["check/deleted-data/namespace/jobs", object("v1", "Namespace", "jobs")],
+    ["check/deleted-data/widget/system/one", widget({})],
   ])("needs the override %s", async (override, deleted) => {
     const clients = upgrading([deleted], []);
     expect(
