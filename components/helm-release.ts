@@ -145,6 +145,7 @@ export class HelmRelease extends pulumi.ComponentResource {
       chart: resolveChart(charts, args.release),
       values,
       storageNamespace,
+      cni: args.release.cni,
       options,
       timeoutSeconds: timeout,
     };

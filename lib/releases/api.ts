@@ -56,6 +56,8 @@ export interface AppsContext extends ApiContext, Pick<ReadContext, "clusterClock
 export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
   /** It is downloaded only if something has to be installed. */
   readonly chart: ChartRef;
+  /** Whether it provides the pod network. */
+  readonly cni?: boolean;
   /** Where Flux looks for the release's history, if the user's files say so. */
   readonly storageNamespace?: string;
 }

@@ -3,18 +3,23 @@
  * Secret in any namespace can also claim to be that history.
  */
 
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { Metadata } from "../clients/kubernetes/types.ts";
 import { withCheckName } from "../config/checks.ts";
+import { isNewNode } from "../rollout/model/node-state.ts";
+import { listNodes } from "../rollout/observe/kubernetes.ts";
 import { UserError } from "../util/errors.ts";
 import type { ApiReader, BootstrapRelease } from "./api.ts";
 import {
   decodeRevision,
+  isInstalledByStep,
   isPhoebeRevision,
   listRevisions,
   listRevisionsAnywhere,
   type ReleaseRef,
   type Revision,
 } from "./revisions.ts";
+import { isAsDeclared } from "./values.ts";
 
 /** A release, and where the stack says that its history is. */
 export type StoredRelease = ReleaseRef & Pick<BootstrapRelease, "storageNamespace">;
@@ -34,6 +39,21 @@ export function needsInstall(revisions: readonly Revision[]): boolean {
     ({ number, status, metadata }) =>
       number === 1 && ["failed", "pending-install"].includes(status) && isPhoebeRevision(metadata),
   );
+}
+
+/**
+ * Whether phoebe's first install of the CNI has to be repeated with edited files, because no node has
+ * ever become Ready with it. Helm does not wait for the CNI, so its revision shows no failure.
+ */
+export async function needsAnotherTry(
+  api: ApiReader,
+  release: { readonly cni?: boolean; readonly version: string; readonly values: object },
+  [first, ...later]: readonly Revision[],
+): Promise<boolean> {
+  if (!release.cni || first?.number !== 1 || later.length > 0) return false;
+  if (!isInstalledByStep(first.metadata) || isAsDeclared(decodeRevision(first), release))
+    return false;
+  return (await listNodes(api as KubernetesClient)).every(isNewNode);
 }
 
 /**

@@ -28,6 +28,33 @@ const deletionOf = (number: number) => [
 describe("a bootstrap release", () => {
   const task = { kind: "release", release: { ...release, chart: declaredRelease() } } as const;
 
+  test.each([
+    [true, true],
+    [false, undefined],
+  ])("with cni: %s is installed with skipWait: %s", async (cni, skipWait) => {
+    const clients = fakeClients([]);
+    await runAppTask(clients, { ...task, release: { ...task.release, cni } });
+    expect(clients.helm.install.mock.calls[0]?.[0].options?.skipWait).toBe(skipWait);
+  });
+
+  test.each([
+    ["is edited before any node has become Ready", { a: 2 }, undefined, byInstallStep, 1],
+    ["is unchanged", { a: 1 }, undefined, byInstallStep, 0],
+    ["is edited after a node has become Ready", { a: 2 }, "1", byInstallStep, 0],
+    ["someone else has installed", { a: 2 }, undefined, {}, 0],
+  ])("that is the CNI, and %s", async (_, values, generation, author, installs) => {
+    const record = { metadata: { name: "phoebe-node-c1" }, data: { format: "1", generation } };
+    const clients = fakeClients([revision(1, "deployed", { ...author, config: { a: 1 } })], {
+      "/api/v1/nodes": { items: [{ metadata: { name: "c1", uid: "c1" } }] },
+      "/api/v1/namespaces/kube-system/configmaps?labelSelector=phoebe.dev/node-record": {
+        items: generation ? [record] : [],
+      },
+    });
+    const chart = declaredRelease({ version: "2.0.0" });
+    await runAppTask(clients, { ...task, release: { ...release, chart, values, cni: true } });
+    expect(clients.helm.install).toHaveBeenCalledTimes(installs);
+  });
+
   test("has its Helm Secret moved to Flux's storageNamespace", async () => {
     const revisions: ReturnType<typeof revision>[] = [];
     const clients = fakeClients(revisions);
