@@ -5,6 +5,7 @@
  * @see https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/
  */
 import { isMapping, stringsIn, valueAt } from "../util/values.ts";
+import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readSetting } from "./read.ts";
 
 /** One key of an `EncryptionConfiguration`. It holds a secret. */
@@ -75,6 +76,14 @@ export function findMissingKeys(writer: Documents, reader: Documents): MissingKe
       .filter(({ key }) => !available.some((other) => isSameKey(key, other)));
   });
 }
+
+/** Lists the keys of the config `writer` that the config `reader` lacks. */
+export const keysMissingFrom = (reader: string, writer: string) =>
+  findMissingKeys(documentsIn(writer), documentsIn(reader));
+
+/** Lists the keys with which `writer` encrypts new data, and that `reader` lacks. */
+export const primaryKeysMissingFrom = (reader: string, writer: string) =>
+  keysMissingFrom(reader, writer).filter(({ isPrimary }) => isPrimary);
 
 const isSameKey = (a: EncryptionKey, b: EncryptionKey) =>
   a.provider === b.provider && a.name === b.name && a.secret === b.secret;

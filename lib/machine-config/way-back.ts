@@ -73,6 +73,13 @@ export function etcdVersionOf(talosVersion: string, config: string): string | un
   return image ? /:v?(\d+\.\d+)\./.exec(String(image))?.[1] : defaultEtcdOf(talosVersion);
 }
 
+/** Whether a new config changes etcd's image, to one that is not known to be at least as new. */
+export function mayLowerEtcd(talosVersion: string, active: string, declared: string): boolean {
+  if (active === declared || etcdImageIn(active) === etcdImageIn(declared)) return false;
+  const [from, to] = [etcdVersionOf(talosVersion, active), etcdVersionOf(talosVersion, declared)];
+  return !from || !to || minorOf(to) < minorOf(from);
+}
+
 /** Whether a config leaves the version of etcd to Talos. */
 export const usesDefaultEtcd = (config: string) => !etcdImageIn(config);
 

@@ -1,3 +1,5 @@
+import type { Pod } from "../clients/kubernetes/types.ts";
+import { hostsNeededBy, listPools, mayUse, nodeNameOfOsd, type Pool } from "./ceph-pools.ts";
 import { type DataSource, type KnownData, pathOf, type Volume } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
 import type { DrainBlocker, StorageProblem, StorageSystem } from "./system.ts";
@@ -191,6 +193,30 @@ function sizeOf(
 /** The Ceph health checks under which an OSD may have the only copy of an object. */
 const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY"];
 
+/**
+ * Finds the copies of an OSD's data in the pool that can least spare a host. Undefined if no known
+ * pool uses the OSD, which may then hold a pool that was created without Rook.
+ */
+function findWeakestPool(
+  osd: Pod,
+  osds: readonly Pod[],
+  pools: readonly Pool[],
+  readyCopiesOf: DataSource["readyCopiesOf"],
+) {
+  const candidates = pools
+    .filter((pool) => pool.namespace === osd.metadata.namespace && mayUse(pool, osd))
+    .map((pool) => {
+      const used = osds.filter((each) => mayUse(pool, each));
+      // A host's copy of an object may be on any of its OSDs.
+      const down = used.filter((each) => readyCopiesOf([each]).length === 0).map(nodeNameOfOsd);
+      const copies = readyCopiesOf(used.filter((each) => !down.includes(nodeNameOfOsd(each))));
+      const needed = hostsNeededBy(pool, used);
+      const others = copies.length - Number(!down.includes(nodeNameOfOsd(osd)));
+      return { pool, replication: { copies, needed }, spare: Math.max(-1, others - needed) };
+    });
+  return candidates.sort((a, b) => a.spare - b.spare)[0];
+}
+
 /** Implements `StorageSystem.readData`. */
 async function readData({
   list,
@@ -202,6 +228,8 @@ async function readData({
     list<CephCluster>("cephclusters"),
     listPods("app in (rook-ceph-mon,rook-ceph-osd)"),
   ]);
+  const hasOsds = pods.some(({ metadata }) => metadata.labels?.app === "rook-ceph-osd");
+  const pools = hasOsds && clusters.length > 0 ? await listPools(list) : [];
   const directoryOf = ({ spec }: CephCluster) => spec.dataDirHostPath ?? "/var/lib/rook";
 
   const volumesOf = (cluster: CephCluster): Volume[] => {
@@ -225,19 +253,18 @@ async function readData({
         needed: Math.floor(count / 2) + 1,
       },
     };
-    // Kubernetes does not show which OSD holds which data.
     const isReplicated = answers && !unreplicatedChecks.some((check) => details[check]);
-    const replication = { copies: isReplicated ? readyCopiesOf(osds) : [], needed: 1 };
     return [
       monitor,
-      ...osds.map(({ metadata, spec }) => {
-        // The OSD of a drained node is pending, and only its selector names the node.
-        const node = spec.nodeName ?? spec.nodeSelector?.["kubernetes.io/hostname"];
+      ...osds.map((osd) => {
+        const node = nodeNameOfOsd(osd);
+        const weakest = findWeakestPool(osd, osds, pools, readyCopiesOf);
+        const content = weakest ? `a pool of ${weakest.pool.owner}` : "no pool that Rook declares";
         return {
           hostname: node && hostnameOf(node),
-          name: `osd.${metadata.labels?.["ceph-osd-id"]}`,
-          description: `an OSD of the Ceph cluster ${namespace}/${name}`,
-          replication,
+          name: `osd.${osd.metadata.labels?.["ceph-osd-id"]}`,
+          description: `an OSD of the Ceph cluster ${namespace}/${name}, with ${content}`,
+          replication: (isReplicated && weakest?.replication) || { copies: [], needed: 1 },
         };
       }),
     ];

@@ -1,4 +1,6 @@
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { Claim, Pod } from "../clients/kubernetes/types.ts";
+import { RetryableError } from "../util/errors.ts";
 import type { DataSource, KnownData } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
 import type {
@@ -54,15 +56,17 @@ export const cloudNativePg: StorageSystem = {
     pattern: /^[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
     allows:
       "Lets the run continue while up to `<instances>` instances of this CloudNativePG cluster " +
-      "are not ready. **This can lose data.** phoebe still waits for the cluster's " +
+      "are not ready, or do not stream. **This can lose data.** phoebe still waits for the cluster's " +
       "PodDisruptionBudgets, which protect the remaining instances",
     mayBePermanent: true,
   },
   overrideRisk: "can lose data",
   readData,
 
-  async readHealth(list) {
-    return { problems: (await list<Cluster>("clusters")).flatMap(findProblems) };
+  async readHealth(list, _, api) {
+    const clusters = await list<Cluster>("clusters");
+    const stale = await Promise.all(clusters.map((cluster) => findStaleReplicas(api, cluster)));
+    return { problems: [...clusters.flatMap(findProblems), ...stale.flat()] };
   },
 
   async findCopies({ listPodsIn }, { part }) {
@@ -215,6 +219,44 @@ function findProblems(object: Cluster): StorageProblem[] {
       delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : startSeconds,
     },
   ];
+}
+
+/**
+ * Finds the replicas that are Ready but do not stream, and so would lose writes if they took over.
+ * The operator keeps the primary's budget closed for such a replica, so the primary is only asked
+ * if the cluster has no budgets. `kubectl cnpg status` sends the same request.
+ */
+async function findStaleReplicas(
+  api: Pick<KubernetesClient, "get">,
+  cluster: Cluster,
+): Promise<StorageProblem[]> {
+  const { metadata, spec, status } = cluster;
+  const replicas = spec.instances - 1;
+  if (spec.enablePDB !== false || replicas < 1 || isHibernated(cluster)) return [];
+  if (findProblems(cluster).length > 0) return [];
+
+  const part = qualifiedName(cluster);
+  const problem = (count: number, reason: string, text: string): StorageProblem[] => {
+    const message = `${part}: ${text}`;
+    return [{ type: "InstancesReady", part, reason, message, count, waitPolicy: "until-stalled" }];
+  };
+  const primary = encodeURIComponent(status?.currentPrimary ?? "");
+  const path = `/api/v1/namespaces/${metadata.namespace}/pods/https:${primary}:8000/proxy/pg/status`;
+  try {
+    type Connection = { applicationName?: string; state?: string };
+    const { replicationInfo } = await api.get<{ replicationInfo?: Connection[] }>(path);
+    // Backups and logical subscribers stream too, under other names.
+    const { length } = (Array.isArray(replicationInfo) ? replicationInfo : []).filter(
+      (each) =>
+        each?.state === "streaming" && each.applicationName?.startsWith(`${metadata.name}-`),
+    );
+    const text = `${length} of ${replicas} replicas stream from the primary`;
+    return length < replicas ? problem(replicas - length, "NotStreaming", text) : [];
+  } catch (error) {
+    if (!(error instanceof RetryableError)) throw error;
+    const text = "its primary does not say on port 8000 whether its replicas stream";
+    return problem(replicas, "StreamingUnknown", text);
+  }
 }
 
 /** Implements `StorageSystem.readData`. */

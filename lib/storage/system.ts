@@ -7,10 +7,10 @@
  * 3. Run `npm run generate:schema` and `npm run generate:reference`, and update the guides.
  *
  * That is only enough for a system like the present ones, which reports its health in the custom
- * resources of one API group, and protects its data with PodDisruptionBudgets. `readHealth` can list
- * nothing else, and `budgets` is required. For any other system, such as LINSTOR, this interface and
- * its callers in rollout/observe/ have to change too.
+ * resources of one API group, and protects its data with PodDisruptionBudgets. For any other system,
+ * such as LINSTOR, this interface and its callers in rollout/observe/ have to change too.
  */
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { LabelSelector, Pod } from "../clients/kubernetes/types.ts";
 import type { DataSource, KnownData } from "./data.ts";
 import type { ListResources } from "./objects.ts";
@@ -150,8 +150,8 @@ export interface StorageSystem {
   /** What using the override risks. It completes "To continue anyway, which …". */
   readonly overrideRisk: string;
   /**
-   * Matches the CSI drivers that this system's checks cover. The preview warns of a driver that
-   * nothing checks. Empty if the system has no driver of its own.
+   * Matches the CSI drivers that this system's checks cover. A run reboots only one node beside
+   * a driver that nothing checks. Empty if the system has no driver of its own.
    */
   readonly csiDrivers: readonly RegExp[];
   /** A label of the pods that `readHealth` covers, so that they do not also count as a workload. */
@@ -160,7 +160,11 @@ export interface StorageSystem {
   readonly statusLagSeconds: number;
   readonly budgets: StorageBudgets;
   /** @param now - Seconds since the Unix epoch. */
-  readHealth(list: ListResources, now: number): Promise<StorageHealth>;
+  readHealth(
+    list: ListResources,
+    now: number,
+    api: Pick<KubernetesClient, "get">,
+  ): Promise<StorageHealth>;
   /** Lists the copies of the data that a problem is about. Empty if they are not known. */
   findCopies(
     source: CopySource,

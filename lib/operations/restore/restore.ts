@@ -327,6 +327,7 @@ const wipesOf = (context: Context, members: readonly PlannedMember[]): WipeComma
     etcdHasCopy: savesEtcdData(context, node),
   })),
   installs: members.filter(isBlank).map(({ node, address }) => ({ ...node, address })),
+  forgetsCopies: true,
 });
 
 async function describeWipes(

@@ -12,8 +12,10 @@ import { attempt, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes, tryApi } from "../observe/kubernetes.ts";
 import { combineStops, factsOf, StopError } from "../stop/error.ts";
 import { type Stop, withRemedies } from "../stop/stop.ts";
+import { waysToUpdate } from "../validation/unchecked-storage.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonRemedies, withFailedCopies } from "./storage.ts";
+import { assertStorageIsChecked } from "./unchecked-storage.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -26,6 +28,7 @@ const maxFailedReads = 3;
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
+  if (scope.lacksDrivers) await assertStorageIsChecked(context, scope.reboots, waysToUpdate);
   const trendsOf = trendTracker();
   const deadline = context.clock.now() + 2 * context.cluster.storageTimeoutSeconds;
   let failedReads = 0;

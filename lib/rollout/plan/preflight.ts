@@ -6,7 +6,8 @@
 import { hostnamesOf, refOf } from "../model/declared.ts";
 import type { Action, EtcdMembers, PreflightScope } from "../model/plan.ts";
 import { impactOf, reboots } from "../model/plan.ts";
-import { nodeObjectOf } from "../observe/observe.ts";
+import { skipsIn } from "../model/skips.ts";
+import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 import type { Changes } from "./changes.ts";
 import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
@@ -36,10 +37,26 @@ export function preflightScopeOf(
   const losesQuorum = members.length === 2 && members.some((name) => rebooted.includes(name));
   return {
     reboots: refsOf(rebooted),
+    ...(lacksDrivers(sources, rebooted) && { lacksDrivers: true }),
     ...(losesQuorum && { twoMembers: etcd.source }),
     absent: refsOf(absent),
     ...(changes.kubernetesUpgrade && { upgradesKubernetes: true }),
   };
+}
+
+/**
+ * Whether several members reboot although the storage drivers are unknown, as when the run first
+ * has to repair the Kubernetes API. A `skip/lease` entry is for reboots without that API.
+ */
+function lacksDrivers(
+  { observed, workFacts, allowedForRun }: PlanSources,
+  rebooted: readonly string[],
+): boolean {
+  const skips = skipsIn(allowedForRun).filter(({ gate }) => gate === "lease");
+  const members = [...new Set(rebooted)].filter(
+    (name) => mayHaveJoined(observed.nodes.get(name)) && !hostnamesOf(skips).includes(name),
+  );
+  return members.length > 1 && !Array.isArray(workFacts?.drivers);
 }
 
 /**

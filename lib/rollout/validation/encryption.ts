@@ -6,26 +6,22 @@
 import {
   describeKey,
   describeResource,
-  findMissingKeys,
+  keysMissingFrom,
   type MissingKey,
+  primaryKeysMissingFrom,
 } from "../../machine-config/encryption.ts";
+import { needsTry } from "../../machine-config/impact.ts";
 import { isWithin } from "../../machine-config/lookup.ts";
-import { changesBetween, documentsIn, type SettingChange } from "../../machine-config/parse.ts";
+import { changesBetween, type SettingChange } from "../../machine-config/parse.ts";
 import { docLink } from "../../util/paths.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { edit, repair } from "../stop/remedy.ts";
+import { edit } from "../stop/remedy.ts";
 import type { ConfigEdit } from "./config-edit.ts";
 
 const guide = docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");
 
-/** Lists the keys that the writer's config has, and the reader's config lacks. */
-const missing = (writer: string, reader: string) =>
-  findMissingKeys(documentsIn(writer), documentsIn(reader));
-
-/** Lists those missing keys with which the writer encrypts new data. */
-const unreadable = (writer: string, reader: string) =>
-  missing(writer, reader).filter(({ isPrimary }) => isPrimary);
+const keepKey = edit("Keep a copy of that key, because older snapshots need it.");
 
 /** Compares a control plane node's new keys with its old ones, and with the other nodes'. */
 export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): Finding[] {
@@ -36,29 +32,35 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
   // Skip an edit that leaves the keys alone, even if the nodes already disagree, as after an
   // import.
   const changesKeys = ({ path }: SettingChange) => isWithin(path, "secretEncryption");
-  if (before && !changesBetween(before, declared).some(changesKeys)) return [];
+  const changes = before ? changesBetween(before, declared) : [];
+  if (before && !changes.some(changesKeys)) return [];
 
   const describe = ({ resource, key }: MissingKey, writer: string, reader: string) =>
     `${reader} cannot read the ${describeResource(resource)} that ${writer} writes, because it ` +
     `does not have ${describeKey(key)}`;
   const [conflict] = others.flatMap(({ node: { hostname }, config }) => [
-    ...unreadable(declared, config).map((key) => describe(key, "this node", hostname)),
-    ...unreadable(config, declared).map((key) => describe(key, hostname, "this node")),
+    ...primaryKeysMissingFrom(config, declared).map((key) => describe(key, "this node", hostname)),
+    ...primaryKeysMissingFrom(declared, config).map((key) => describe(key, hostname, "this node")),
   ]);
   if (conflict) {
     const fix = edit(`All control plane nodes need the same keys. See ${guide}.`);
     return [refusal("encryption-mismatch", conflict, fix)];
   }
 
+  // Talos reverts a config in try mode by itself, which would take the new key away again.
+  const [untried] = before ? primaryKeysMissingFrom(before, declared) : [];
+  if (untried && needsTry(changes, node.talosVersion)) {
+    const message = `it starts to write with ${describeKey(untried.key)}, in an edit that Talos may revert`;
+    return [refusal("encryption-key", message, edit("Change the keys in a run of their own."))];
+  }
+
   // The nodes change one after another, so the others may still run their active configs.
   const usedTooEarly = others.flatMap((peer) =>
-    peer.isMember && peer.active ? unreadable(declared, peer.active) : [],
+    peer.isMember && peer.active ? primaryKeysMissingFrom(peer.active, declared) : [],
   );
-  // Losing the primary key is left to `findImmutableChanges`. Removing `identity` for Secrets is
-  // harmless: Talos's generated document lacks that provider, and no Secret needs it.
-  const dropped = (before ? missing(before, declared) : []).filter(
-    ({ isPrimary, resource, key }) =>
-      !isPrimary && !(resource === "secrets" && key.provider === "identity"),
+  // Losing the primary key is left to `findImmutableChanges`.
+  const dropped = (before ? keysMissingFrom(declared, before) : []).filter(
+    ({ isPrimary }) => !isPrimary,
   );
   return [
     ...usedTooEarly
@@ -72,9 +74,9 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
       ),
     ...dropped.map(({ resource, key }) =>
       warning(
-        `${describeKey(key)} is removed. ${describeResource(resource)} that were last written ` +
-          "with it become unreadable, also in snapshots",
-        repair(`Rewrite those objects before you remove the key. See ${guide}.`),
+        `${describeKey(key)} is removed, so phoebe first rewrites all ` +
+          `${describeResource(resource)}, and takes etcd snapshots`,
+        ...(key.provider === "identity" ? [] : [keepKey]),
       ),
     ),
   ];

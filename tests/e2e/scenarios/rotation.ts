@@ -87,18 +87,13 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
   const putNewKeyInSecretsFile = () =>
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
-  // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
+  // Add the new key, swap the keys, and remove the old key, for which phoebe rewrites the Secrets.
   await step("the encryption key can be rotated in stages", async () => {
     setSecondKey(newKey);
     await lab.upWithoutCheck();
     putNewKeyInSecretsFile();
     setSecondKey(oldKey);
     await lab.upWithoutCheck();
-    lab.write(
-      "secrets.json",
-      await lab.kubectl("get", "secrets", "--all-namespaces", "--output=json"),
-    );
-    await lab.kubectl("replace", "--filename", lab.path("secrets.json"));
     lab.remove("patches/controller/encryption.yaml");
     await lab.up();
     expect(

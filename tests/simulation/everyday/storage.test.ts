@@ -207,6 +207,21 @@ describe("CloudNativePG", () => {
     expect(await previewText(sim)).toContain("Only if this state is normal");
   });
 
+  test("without budgets holds the reboots back while its Ready replicas do not stream", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    storage.addDatabase("pg", ["c1", "c2"]).budget = undefined;
+    storage.notStreaming.add("pg");
+    sim.wait(600);
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expect([run.changes, run.error]).toEqual([
+      [],
+      expect.stringContaining("0 of 1 replicas stream"),
+    ]);
+    storage.notStreaming.clear();
+    await converge(sim);
+  });
+
   test("without budgets needs one line for an instance that never starts, and waits for the others", async () => {
     const { sim, storage } = await ordinaryCluster();
     const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);

@@ -159,18 +159,33 @@ describe("a storage driver", () => {
   };
 
   test.each(["linstor.csi.linbit.com", "io.openebs.csi-mayastor", "new.example.com"])(
-    "%s is named in the plan, and its workers go one at a time",
+    "%s refuses two reboots, and its override lets workers go one at a time",
     async (driver) => {
       const sim = await withDriver(driver);
-      expect(await previewText(sim)).toContain(`the storage driver ${driver} (1 volume)`);
+      const message = `the storage driver ${driver} (1 volume)`;
+      expectStopped(await sim.up(), { check: "unchecked-storage", message });
+      sim.stack.allow = [`check/unchecked-storage/${driver}`];
       expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
     },
   );
 
-  test("is not named if a check mentions it", async () => {
+  test("lets one node reboot in a run", async () => {
+    const sim = await withDriver("new.example.com");
+    sim.stack.node("w2").paused = true;
+    expect(await previewText(sim)).toContain("Check that before you reboot another node");
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
+  });
+
+  test("lets phoebe reboot take only one node", async () => {
+    const sim = await withDriver("new.example.com");
+    expectStopped(await sim.reboot(), ["refused", "[unchecked-storage]"]);
+    expect((await sim.reboot("w1")).outcome).toBe("succeeded");
+  });
+
+  test("needs no override if a check mentions it", async () => {
     const sim = await withDriver("new.example.com");
     sim.stack.healthChecks = [{ ...backupCheck, description: "new.example.com is in sync" }];
-    expect(await previewText(sim)).not.toContain("storage driver");
+    expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
   });
 
   test("for a file server lets workers go together", async () => {
@@ -181,10 +196,10 @@ describe("a storage driver", () => {
     });
   });
 
-  test("is assumed if the volumes cannot be read", async () => {
+  test("is not ruled out while the volumes cannot be read", async () => {
     const sim = await withDriver("nfs.csi.k8s.io");
     rewriteApi(/persistentvolumes/, throwing(new ApiError(500, "too slow")));
-    expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
+    expectStopped(await sim.up(), /too slow/);
   });
 
   test("is not looked for in a preview without work", async () => {

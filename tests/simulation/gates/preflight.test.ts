@@ -33,12 +33,12 @@ describe("images", () => {
   test.each([
     { machine: { kubelet: { image: "typo/image:v1.35.1" } } },
     { cluster: { apiServer: { image: "typo/image:v1.35.1" } } },
-    { cluster: { etcd: { image: "typo/image:v1.35.1" } } },
+    { cluster: { etcd: { image: "typo/image:v3.7.1" } } },
   ])("a patch changes nothing while its image is missing: %j", async (patch) => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "c1");
-    sim.cluster.unpublishedImages.add("typo/image:v1.35.1");
-    expectStopped(await sim.up(), ["image-unavailable", "typo/image:v1.35.1"]);
+    sim.cluster.unpublishedImages.add("typo/image:v1.35.1").add("typo/image:v3.7.1");
+    expectStopped(await sim.up(), ["image-unavailable", "typo/image:v"]);
   });
 
   test("the error names every node that cannot pull, even if its turn is last", async () => {

@@ -32,7 +32,10 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
     );
     sim.user.exported = { allow };
   }
-  if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
+  if (scenario.hasUnknownDriver) {
+    sim.cluster.addons.driver = "new.example.com";
+    sim.stack.allow = [...sim.stack.allow, "check/unchecked-storage/new.example.com"];
+  }
   const releaseEdits = (sim.cluster.exists && scenario.releaseEdits) || [];
   if (releaseEdits.some(Boolean)) addReleases(sim);
   for (const [index, round] of scenario.rounds.entries()) {

@@ -2,7 +2,7 @@
 import { compileCheck, type HealthCheck } from "../../../lib/config/health-checks.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Json } from "./machine-config.ts";
-import type { Process } from "./process.ts";
+import { namesIn, type Process, type Run } from "./process.ts";
 
 const apiVersion = "backup.example.com/v1";
 
@@ -28,6 +28,16 @@ export class Addons {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+  }
+
+  /** Whether the driver has no replicas, or the user has a health check or an override for it. */
+  isAnsweredFor(run: Run): boolean {
+    const { driver = "" } = this;
+    return (
+      driver === "nfs.csi.k8s.io" ||
+      namesIn(run).includes(`check/unchecked-storage/${driver}`) ||
+      (run.declared.cluster.healthChecks ?? []).some((each) => each.description?.includes(driver))
+    );
   }
 
   /** The driver's PersistentVolumes. */

@@ -39,6 +39,8 @@ export function findUnshownCall(run: Run, call: string): string[] {
   if (exemptCall.test(call) || probePath.test(call)) return [];
   const change = mode === "maintenance" ? "erase" : nodeCalls[method];
   if (change) return findUnshownChange(run, hostname, change);
+  if (call.includes("/secrets/"))
+    return check(run, call, (line) => line.includes("rewrites all Secrets"), false);
   if (method === "bootstrap")
     return check(run, call, (line) => line.includes("bootstraps etcd"), false);
   // A new version restarts every kubelet anyway.

@@ -40,6 +40,10 @@ export class Storage {
   drainPolicy = "allow-if-replica-is-stopped";
   /** How long Longhorn takes to move a last replica off a cordoned node, if its policy says so. */
   evictionSeconds = 60;
+  /** The spec of Ceph's only pool. Each node stands for a host with several OSDs. */
+  pool: Json = { replicated: { size: 3 } };
+  /** The databases whose replicas are Ready, but receive nothing from their primary. */
+  readonly notStreaming = new Set<string>();
   /** Rook's `managePodBudgets`. */
   managesBudgets = true;
   /** How long Ceph's placement groups stay unclean after a recovery. No health check shows that. */
@@ -173,6 +177,26 @@ export class Storage {
     }
   }
 
+  /** The name of a machine's OSD, if Ceph may have no other copy of some of its data. */
+  irreplaceableOsdOn(machine: Machine): string | undefined {
+    const { failureDomain, replicated } = this.pool;
+    const isSpread = failureDomain !== "osd" && replicated.size > 1 && this.#holders.length > 1;
+    const hasOsd = this.kind === "ceph" && this.#holders.includes(machine);
+    return hasOsd && !isSpread ? `osd.${this.#cluster.machines.indexOf(machine)}` : undefined;
+  }
+
+  /** What the primary of a database answers at `/pg/status`. */
+  databaseStatus(name: string): Json {
+    const { workloads } = this.#cluster;
+    const app = this.databases.find((each) => each.name === name) as App;
+    const count = this.notStreaming.has(name) ? 0 : Math.max(0, workloads.readyCountOf(app) - 1);
+    const replicationInfo = Array.from({ length: count }, (_, index) => ({
+      applicationName: `${name}-${index + 2}`,
+      state: "streaming",
+    }));
+    return { replicationInfo };
+  }
+
   /** How old a reported status can be. Rook asks Ceph once a minute. */
   get statusLagSeconds(): number {
     return this.kind === "ceph" ? 60 : 0;
@@ -259,7 +283,13 @@ export class Storage {
       metadata: {
         name: `${name}-${machine.hostname}`,
         namespace: "storage",
-        labels: { app, ...this.#labelsOn(machine) },
+        labels: {
+          app,
+          ...this.#labelsOn(machine),
+          ...(this.kind === "ceph" && {
+            "ceph-osd-id": String(this.#cluster.machines.indexOf(machine)),
+          }),
+        },
         ownerReferences: [{ kind, name, controller: true }],
       },
       spec: {
@@ -285,6 +315,8 @@ export class Storage {
     switch (plural) {
       case "cephclusters":
         return [this.#cephCluster()];
+      case "cephblockpools":
+        return [resource("blocks", { spec: this.pool })];
       case "clusters":
         return this.databases.map((app) => this.#database(app));
       case "volumes":
@@ -327,7 +359,11 @@ export class Storage {
     return {
       metadata: { name: app.name, namespace: "apps" },
       spec: { instances: app.replicas, enablePDB: app.budget !== undefined },
-      status: { readyInstances: this.#cluster.workloads.readyCountOf(app) },
+      status: {
+        readyInstances: this.#cluster.workloads.readyCountOf(app),
+        currentPrimary: `${app.name}-1`,
+        targetPrimary: `${app.name}-1`,
+      },
     };
   }
 

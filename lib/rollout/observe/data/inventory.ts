@@ -48,6 +48,8 @@ export interface WipeCommand {
    * only the Kubernetes API knows the replicas, so the API has to answer.
    */
   readonly remainingNodes?: readonly NodeRef[];
+  /** Set for a restore. The snapshot may predate any copy, so that none counts. */
+  readonly forgetsCopies?: true;
 }
 
 interface Inventory extends WipeCommand, KnownData {
@@ -227,7 +229,7 @@ async function listWipeLosses(
 }
 
 async function hasEnoughCopies(inventory: Inventory, { replication }: Volume): Promise<boolean> {
-  if (!replication) return false;
+  if (!replication || inventory.forgetsCopies) return false;
   let found = 0;
   for (const copy of replication.copies) {
     if ((await survives(inventory, copy)) && ++found === replication.needed) return true;

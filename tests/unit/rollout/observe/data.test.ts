@@ -405,6 +405,7 @@ describe("Ceph", () => {
   ];
   const monitors = (...nodes: string[]) => nodes.map((node) => pod({ app: "rook-ceph-mon" }, node));
   const osd = { app: "rook-ceph-osd", "ceph-osd-id": "3" };
+  const cephblockpools = [named("blocks", { spec: { replicated: { size: 2 } } })];
   const files = ["/var/lib/rook/mon-a/data/store.db/1.sst", "/var/lib/rook/ns/log/a.log"];
 
   test.each([
@@ -453,7 +454,8 @@ describe("Ceph", () => {
   test.each(["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"])(
     "an OSD has no copy under %s",
     async (check) => {
-      const objects = { cephclusters: cluster(3, check), pods: [pod(osd, "w1"), pod(osd, "w2")] };
+      const pods = [pod(osd, "w1"), pod(osd, "w2")];
+      const objects = { cephclusters: cluster(3, check), cephblockpools, pods };
       expect(await lossesOf({ objects })).toEqual(["osd.3"]);
     },
   );
@@ -470,13 +472,53 @@ describe("Ceph", () => {
   });
 
   test("a mirror pod is no copy of an OSD", async () => {
-    const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), mirrorPod(osd, "w2")] };
+    const pods = [pod(osd, "w1"), mirrorPod(osd, "w2")];
+    const objects = { cephclusters: cluster(3), cephblockpools, pods };
     expect(await lossesOf({ objects })).toEqual(["osd.3"]);
   });
 
-  test("an OSD of a healthy cluster has a copy", async () => {
-    const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), pod(osd, "w2")] };
-    expect(await lossesOf({ objects })).toEqual([]);
+  const copies = (size: number, rest = {}) => ({ replicated: { size }, ...rest });
+  const chunks = (dataChunks: number) => ({ erasureCoded: { dataChunks, codingChunks: 1 } });
+  const onOneHost = copies(3, { failureDomain: "osd" });
+  const osdsOn = (...nodes: string[]) => nodes.map((node) => pod(osd, node));
+  const three = osdsOn("w1", "w2", "w3");
+  const withClass = (name: string, node: string) => pod({ ...osd, "device-class": name }, node);
+  const mixed = [withClass("ssd", "w1"), withClass("hdd", "w2"), withClass("hdd", "w3")];
+
+  test.each<[string, boolean, object[], object[]]>([
+    ["two replicas on different hosts", true, [copies(2)], three],
+    ["one replica", false, [copies(1)], three],
+    ["failureDomain: osd in one of its pools", false, [copies(2), onOneHost], three],
+    ["failureDomain: osd in .mgr alone", true, [copies(2), { ...onOneHost, name: ".mgr" }], three],
+    ["a CRUSH rule of its own", false, [copies(2, { parameters: { crush_rule: "a" } })], three],
+    ["a failure domain that no OSD has", false, [copies(2, { failureDomain: "zone" })], three],
+    ["no known pool", false, [], three],
+    ["two replicas, while another host is down", false, [copies(2)], osdsOn("w1", "w2", "w4")],
+    ["three replicas, while another host is down", true, [copies(3)], osdsOn("w1", "w2", "w4")],
+    ["a coding chunk to spare", true, [chunks(2)], three],
+    ["too few hosts for its coding chunk", false, [chunks(3)], three],
+    ["a device class that only its host has", false, [copies(2, { deviceClass: "ssd" })], mixed],
+    [
+      "an unsafe pool on other disks",
+      true,
+      [copies(2), { ...onOneHost, deviceClass: "hdd" }],
+      mixed,
+    ],
+  ])("an OSD with %s has a copy: %s", async (_, hasCopy, specs, pods) => {
+    const pools = specs.map((spec) => named("blocks", { spec }));
+    const objects = { cephclusters: cluster(3), cephblockpools: pools, pods };
+    expect(await lossesOf({ objects })).toEqual(hasCopy ? [] : ["osd.3"]);
+  });
+
+  test.each<[string, object, string[]]>([
+    ["cephfilesystems", { metadataPool: copies(3), dataPools: [copies(3), onOneHost] }, ["osd.3"]],
+    ["cephobjectstores", { metadataPool: onOneHost, dataPool: copies(3) }, ["osd.3"]],
+    ["cephobjectzones", { metadataPool: copies(3), dataPool: onOneHost }, ["osd.3"]],
+    ["cephobjectstores", { metadataPool: {}, dataPool: copies(0) }, []],
+  ])("the pools of %s count: %j", async (plural, spec, lost) => {
+    const objects = { cephclusters: cluster(3), cephblockpools, pods: three };
+    const owners = { [plural]: [named("owner", { spec })] };
+    expect(await lossesOf({ objects: { ...objects, ...owners } })).toEqual(lost);
   });
 
   test.each([

@@ -130,7 +130,7 @@ describe("the guide's check", () => {
     expect((await evaluate(check, [{ status }])).status).toBe(expected);
   });
 
-  test("covers Piraeus and Mayastor, and no other driver", async () => {
+  test("covers neither Piraeus nor Mayastor, whose rebuilds it cannot see", async () => {
     const sources = [
       { csi: { driver: "linstor.csi.linbit.com" } },
       { csi: { driver: "io.openebs.csi-mayastor" } },
@@ -140,7 +140,13 @@ describe("the guide's check", () => {
     ];
     const items = sources.map((source) => ({ spec: { accessModes: [], capacity: {}, ...source } }));
     const api = { get: async () => ({ items }) } as unknown as KubernetesClient;
-    expect(findUncheckedDrivers(await listDrivers(api), checks)).toEqual([
+    const description = "linstor.csi.linbit.com io.openebs.csi-mayastor";
+    const named = checks
+      .filter(({ kind }) => kind !== "ReplicationSource")
+      .map((check) => ({ ...check, description }));
+    expect(findUncheckedDrivers(await listDrivers(api), named)).toEqual([
+      { driver: "linstor.csi.linbit.com", volumes: 1 },
+      { driver: "io.openebs.csi-mayastor", volumes: 1 },
       { driver: "iscsi", volumes: 1 },
     ]);
   });
