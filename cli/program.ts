@@ -83,7 +83,7 @@ function defineInit(program: PhoebeCommand): void {
     .option(
       "--install-disk <address=disk>",
       "the disk to install Talos on, as a serial number, WWID or device. pulumi up erases this " +
-        "disk (repeatable)",
+        "disk. Only the first two consent to the loss of its data (repeatable)",
       collectPairs,
     )
     .option(

@@ -164,7 +164,9 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
           `"${answer}" does not identify a disk of ${address}. Its disks: ${devices}.`,
         );
       const obstacle = findObstacle(disk);
-      if (!obstacle) return disk;
+      // An option's device name is no consent, because the user may not have seen what it holds.
+      const isUnseen = answer === given && ![disk.serial, disk.wwid].includes(answer);
+      if (!obstacle) return isUnseen ? { ...disk, eraseData: undefined } : disk;
       throw new UserError(`${disk.dev_path} of ${address} ${obstacle}. Its disks: ${devices}.`);
     },
   };

@@ -131,8 +131,8 @@ const nodeSchema = z.strictObject(
       })
       .optional()
       .describe(
-        "The partitions, besides Talos's own, that may be erased when the node is reinstalled or " +
-          "gets a new volume. List the IDs that the preview shows.",
+        "The partitions and disks that an installation or a volume may erase, and the " +
+          "directories whose files a volume may hide. List the IDs that the preview shows.",
       ),
     talosVersion: stringMatching(
       versionPattern,

@@ -7,6 +7,7 @@
  */
 import type { Disk, DiskContent } from "../clients/talos/api.ts";
 import type { VolumeStatus } from "../clients/talos/diagnostics.ts";
+import { isAttached, unrecognizedOn } from "./disk-contents.ts";
 import { bytesOf, selectDisks } from "./install-disk.ts";
 import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
 
@@ -19,11 +20,11 @@ export interface Storage {
 }
 
 /** A disk that Talos may write a new volume to. */
-interface Target {
+export interface Target {
   readonly disk: Disk;
   /** Whether Talos only adds a partition to the disk's GPT. */
   readonly usesFreeSpace: boolean;
-  /** The partitions that Talos overwrites, because it does not recognize their content. */
+  /** What Talos overwrites, because it does not recognize that content. */
   readonly overwrites: readonly DiskContent[];
 }
 
@@ -103,6 +104,14 @@ export async function placeVolumes(
     placements.push({ volume, status, isInUse, outcome: find(search) ?? create(search, gapsLeft) });
   }
   return placements;
+}
+
+/** Lists what a boot would write to if a volume's selector matched only this disk. */
+export function targetsOn(disk: Disk, volume: WantedVolume, storage: Storage): readonly Target[] {
+  const unused = { status: undefined, inUse: undefined, formerDisk: undefined };
+  const search = { ...storage, ...unused, volume, matches: [disk] };
+  const outcome = find(search) ?? create(search, new Map());
+  return "targets" in outcome ? outcome.targets : [];
 }
 
 /** Like `placeVolumes` without the machine: the volumes of its config `active` count as real. */
@@ -190,11 +199,9 @@ function findWholeDisk(search: Search): Outcome {
 }
 
 /** Whether a disk appears only after a boot has looked for the volume on `device`. */
-const appearsLater = ({ dev_path, bus_path = "", secondary_disks = [] }: Disk, device: string) =>
-  // Pods attach iSCSI and Ceph volumes, and Talos maps an encrypted volume once it has found it.
-  bus_path.includes("session") ||
-  /^\/dev\/[rn]bd/.test(dev_path) ||
-  secondary_disks.some((name) => `/dev/${name}` === device);
+const appearsLater = (disk: Disk, device: string) =>
+  // Talos maps an encrypted volume once it has found it.
+  isAttached(disk) || (disk.secondary_disks ?? []).some((name) => `/dev/${name}` === device);
 
 /** Compares a volume with the one that is on its partition or disk. */
 function judgeContent({ volume, status, inUse }: Search, content: DiskContent): Outcome {
@@ -272,5 +279,6 @@ const formatOf = ({ contents }: Storage, { dev_path }: Disk) =>
 function asTarget(storage: Storage, disk: Disk): Target {
   const usesFreeSpace = formatOf(storage, disk) === "gpt";
   const partitions = storage.contents.filter(({ parent }) => parent === disk.dev_path);
-  return { disk, usesFreeSpace, overwrites: usesFreeSpace ? [] : partitions };
+  const unrecognized = unrecognizedOn(disk, storage.disks, storage.contents);
+  return { disk, usesFreeSpace, overwrites: usesFreeSpace ? [] : [...unrecognized, ...partitions] };
 }

@@ -1,11 +1,12 @@
 /** The defaults that `phoebe init` suggests, and the stack files that it generates. */
-import { Document, type Scalar, stringify, type YAMLMap } from "yaml";
+import { Document, type Scalar, stringify, type YAMLMap, type YAMLSeq } from "yaml";
 import { apiServerPort } from "../clients/credentials.ts";
 import { parseCluster } from "../config/cluster.ts";
 import { type Pin, suggestPin } from "../config/pin.ts";
 import type { Node } from "../config/schema.ts";
 import { toPulumiConfig } from "../config/settings.ts";
 import { defaultSubnets } from "../machine-config/cluster-subnets.ts";
+import { stableSelectorOf } from "../machine-config/disk-contents.ts";
 import { defaultForm, deletion, documentsWith } from "../machine-config/forms.ts";
 import { isBootImage } from "../machine-config/install-disk.ts";
 import type { Role } from "../machine-config/parse.ts";
@@ -40,6 +41,8 @@ export interface Disk {
   readonly readonly?: boolean;
   readonly cdrom?: boolean;
   readonly volumes: readonly Volume[];
+  /** The `eraseData` that an installation on this disk needs. */
+  readonly eraseData?: readonly string[];
 }
 
 /** A machine in maintenance mode. */
@@ -122,10 +125,7 @@ export function rankInstallDisks(disks: readonly Disk[]): Disk[] {
 
 /** Returns an `installDisk` value. It avoids device names, which can change between boots. */
 export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
-  const uniqueKey = (["serial", "wwid", "bus_path"] as const).find(
-    (key) => disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]),
-  );
-  return uniqueKey ? `disk.${uniqueKey} == ${JSON.stringify(disk[uniqueKey])}` : disk.dev_path;
+  return stableSelectorOf(disk, disks) ?? disk.dev_path;
 }
 
 /** Picks three control plane machines if possible, or else one. Fast disks are preferred. */
@@ -207,6 +207,7 @@ function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSch
       pin: suggestPin(machine.identifiers, others),
       arch: machine.arch === "amd64" ? undefined : machine.arch,
       installDisk: selectorOf(disk, machine.disks),
+      eraseData: disk.eraseData?.length ? disk.eraseData : undefined,
       secureBoot: machine.secureBoot || undefined,
       platform: machine.platform === "metal" ? undefined : machine.platform,
       schematic: sharesSchematic ? undefined : `${folder}/schematics/${hostname}.yaml`,
@@ -235,7 +236,9 @@ function formatStackFile(settings: object, { name, nodes }: NewStack): string {
     (entry.get("installDisk", true) as Scalar).comment = ` ${describeDisk(disk)}`;
     // Pulumi's YAML parser takes more texts for numbers than ours does, such as 2024_0117.
     const serial = entry.getIn(["pin", "serial"], true) as Scalar | undefined;
-    if (serial) serial.type = "QUOTE_DOUBLE";
+    const erased = entry.get("eraseData", true) as YAMLSeq<Scalar> | undefined;
+    for (const id of [serial, ...(erased?.items ?? [])]) if (id) id.type = "QUOTE_DOUBLE";
+    if (erased) erased.commentBefore = ` ${dataOn(disk).join(", ").replace(/\s+/g, " ")}`;
   }
   return (
     schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +

@@ -7,7 +7,7 @@ import { runTool } from "../support/programs.ts";
 import { retry, signal } from "./programs.ts";
 
 /** A machine's entry in the stack's `nodes`. */
-export type Machine = Pick<Node, "hostname" | "role" | "address" | "installDisk">;
+export type Machine = Pick<Node, "hostname" | "role" | "address" | "installDisk" | "eraseData">;
 
 /** The spec of a resource in `talosctl get disks`. */
 interface Disk {

@@ -8,10 +8,11 @@ import { runCommand } from "../../cli/run-command.ts";
 import { Talos } from "../../lib/clients/talos/client.ts";
 import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
 import { talosCredentials } from "../../lib/config/secrets/certificates.ts";
+import { findSystemDiskLosses } from "../../lib/rollout/observe/data/install.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { discoverMachines } from "./machines.ts";
+import { discoverMachines, type Machine } from "./machines.ts";
 import { command, type Options, readSettings, type Settings } from "./options.ts";
 import { formatElapsed, retry, runLogged, signal } from "./programs.ts";
 import { loadProgress, newProgress, type Progress, saveProgress } from "./progress.ts";
@@ -19,7 +20,7 @@ import { type Failure, printIntroduction, printSummary } from "./report.ts";
 import { prepareStack, stackFile, writePatch, writeSettings } from "./stack.ts";
 import { defineSteps, type Step } from "./steps.ts";
 import { checkWorkloads, hasVolume, listContainers, readBootIds, verifyCluster } from "./verify.ts";
-import { discoverDataDisks } from "./volume.ts";
+import { discoverDataDisks, readStorage } from "./volume.ts";
 
 /** A step with the stack's complete settings at that point. */
 type PlannedStep = Step & { readonly settings: Settings };
@@ -58,8 +59,21 @@ async function startRun(
   { disk = [], dataDisk = [] }: Options,
   timeoutSeconds: number,
 ): Promise<Progress> {
-  const machines = await discoverMachines(addresses, disk, timeoutSeconds);
+  const found = await discoverMachines(addresses, disk, timeoutSeconds);
+  const machines = await Promise.all(found.map((each) => withEraseData(each, timeoutSeconds)));
   return newProgress(machines, await discoverDataDisks(machines, dataDisk, timeoutSeconds));
+}
+
+/** Consents to the loss of what is on a machine's install disk, which the test exists to erase. */
+async function withEraseData(machine: Machine, timeoutSeconds: number): Promise<Machine> {
+  const { hostname, address, installDisk } = machine;
+  const { disks, contents } = await retry(`the disks of ${address}`, timeoutSeconds, () =>
+    readStorage(address),
+  );
+  const talosOn = contents.find(({ label }) => label === "META")?.parent;
+  const install = { all: disks, volumes: contents, selected: [String(installDisk)], talosOn };
+  const eraseData = findSystemDiskLosses(hostname, install).map(({ name }) => name);
+  return eraseData.length > 0 ? { ...machine, eraseData } : machine;
 }
 
 /** Validates the settings of every step before any machine is changed. */

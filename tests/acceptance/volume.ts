@@ -45,7 +45,8 @@ export async function discoverDataDisks(
   return Object.fromEntries(await Promise.all(machines.map(discover)));
 }
 
-async function readStorage(address: string): Promise<Storage> {
+/** Reads the disks of a machine in maintenance mode. */
+export async function readStorage(address: string): Promise<Storage> {
   const api = new TalosMethods(undefined, signal);
   const [disks, volumes, devices] = await Promise.all([
     api.get(address, "disks"),

@@ -69,12 +69,18 @@ test("new machines become a cluster", async () => {
       expect.stringContaining("pulumi stack select --create --stack table"),
     ]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
-      config: Record<string, { installDisk: string; pin?: object }[]>;
+      config: Record<string, { installDisk: string; pin?: object; eraseData?: string[] }[]>;
     };
     expect(config["phoebe:nodes"]?.map(({ installDisk }) => installDisk)).toEqual([
       'disk.serial == "S64DNL0T824555N"',
       'disk.serial == "50026B76856F1A9C"',
       'disk.serial == "0x5b2d7a11"',
+    ]);
+    // Only the second machine has another system, whose three partitions are listed.
+    expect(config["phoebe:nodes"]?.map(({ eraseData }) => eraseData?.length)).toEqual([
+      undefined,
+      3,
+      undefined,
     ]);
     expect(config["phoebe:nodes"]?.map(({ pin }) => pin)).toEqual([
       { mac: "48:21:0b:3a:5c:01", serial: "GEAN31500A1B" },

@@ -32,7 +32,8 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
   });
 
   await step("a disk that might have needed a driver is reported by Talos", async () => {
-    await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
+    const unseen = { installDisk: "/dev/sdz", eraseData: ["unseen-disk"] };
+    await lab.configure({ nodes: [{ ...node, generation: 2, ...unseen }] });
     const driver = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvme_tcp" };
     lab.write("patches/global/driver.yaml", JSON.stringify(driver));
     expect(oneLine(await lab.expectUpFails(15))).toMatch(

@@ -22,6 +22,7 @@ export interface LabNode {
   readonly installDisk: string;
   /** Raising this number permits phoebe to reinstall a wiped node. */
   readonly generation?: number;
+  readonly eraseData?: readonly string[];
 }
 
 /** A period in which a node was down, as ISO timestamps. An ongoing one has no `until`. */

@@ -25,9 +25,11 @@ import {
 } from "../../rollout/model/declared.ts";
 import { applyOverrides, prevents, refusedStopOf } from "../../rollout/model/finding.ts";
 import { orUnknown, waitFor } from "../../rollout/model/wait.ts";
+import { describeFormattedDisks } from "../../rollout/observe/data/install.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { describeInstallDisk, readInstallDisks } from "../../rollout/observe/install-disk.ts";
 import { observe } from "../../rollout/observe/observe.ts";
+import { awaitsCreation, readBoot } from "../../rollout/observe/volumes.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
 import type { Remedy } from "../../rollout/stop/remedy.ts";
 import { checkBlankMachine } from "../../rollout/validation/refusals.ts";
@@ -353,6 +355,7 @@ async function describeWipes(
     losses: await listLosses(context, wipesOf(context, members)),
     warnings: [
       ...findWarnings(restore, members),
+      ...(await Promise.all(members.map((member) => warnOfFormats(context, member)))).flat(),
       ...(await warnIfResumable(context, restore, members)),
       ...(blankWorkers.length > 0 ? [`${describeBlankWorkers(blankWorkers)}.`] : []),
     ],
@@ -403,6 +406,21 @@ function findWarnings(restore: Restore, members: readonly PlannedMember[]): stri
     !restore.snapshot.hasChecksum && "The file has no checksum. Only its structure was verified.",
     ...undeclaredMembersOf(restore).map(warnOfFormerMember),
   ].filter((warning) => warning !== false);
+}
+
+/** Lists the blank disks on which a member creates a missing volume, once the restore boots it. */
+async function warnOfFormats(context: Context, member: PlannedMember): Promise<string[]> {
+  const { node, machine, address, partitions } = member;
+  if (machine && partitions.length === 0) return [];
+  const read = async () =>
+    machine
+      ? (await readBoot(context, address, machine.config)).placements.filter(awaitsCreation)
+      : (await readInstallDisks(context, address, node.machineConfig, node.installDisk))
+          ?.placements;
+  const placements = await waitFor(context, `the disks of ${nameOf(node)}`, read, {
+    code: "data-unknown",
+  });
+  return describeFormattedDisks(placements ?? []).map((text) => `On ${node.hostname}, ${text}.`);
 }
 
 async function warnIfResumable(context: Context, restore: Restore, members: readonly Member[]) {

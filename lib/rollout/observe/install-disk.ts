@@ -1,13 +1,15 @@
 /** Reads where Talos would be installed on a machine, and what is there now. */
 
 import type { Disk, DiskContent } from "../../clients/talos/api.ts";
+import { type BootPlacement, placeForBoot } from "../../machine-config/disk-names.ts";
 import {
   type DiskSelector,
   diskSelectorIn,
   selectDisks,
 } from "../../machine-config/install-disk.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
 import { needsSystemDisk } from "../../machine-config/volume-layout.ts";
-import { type Placement, placeVolumes } from "../../machine-config/volume-placement.ts";
 import { oneLine } from "../../util/lines.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
@@ -26,8 +28,10 @@ export interface InstallDisks {
   readonly declared: readonly string[] | undefined;
   /** The disk that has Talos already. Talos then installs nothing, whatever the config says. */
   readonly talosOn: string | undefined;
+  /** Whether the config may bring more disks, with a RAID array or a disk's driver. */
+  readonly mayGetMore?: boolean;
   /** What the first boot does with the config's volumes. */
-  readonly placements: readonly Placement[];
+  readonly placements: readonly BootPlacement[];
 }
 
 /**
@@ -61,10 +65,13 @@ export async function readInstallDisks(
   const contents = systemDisk && !talosOn ? afterInstallation(volumes, systemDisk) : volumes;
   const storage = { disks: all, contents, statuses: {} };
   // Talos finds its system disk even if phoebe cannot, and the check of `installDisk` says so.
-  const placements = (await placeVolumes(machineConfig, storage, systemDisk)).filter(
+  const placements = (await placeForBoot(machineConfig, storage, systemDisk)).filter(
     ({ volume }) => systemDisk || !needsSystemDisk(volume),
   );
-  return { all, volumes, selected, declared, talosOn, placements };
+  const documents = documentsIn(machineConfig);
+  const mayGetMore =
+    [...readAll(documents, "virtualDisks"), ...readAll(documents, "kernelModules")].length > 0;
+  return { all, volumes, selected, declared, talosOn, mayGetMore, placements };
 }
 
 /** The least that the boot partitions and META take, in Talos 1.12 and later. */

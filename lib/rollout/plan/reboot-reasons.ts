@@ -17,7 +17,7 @@ import { type Finding, warning } from "../model/finding.ts";
 import { leftoversOf } from "../model/node-state.ts";
 import { hasLostStartAddress } from "../observe/kubernetes.ts";
 import { command, edit, type Remedy } from "../stop/remedy.ts";
-import { editedPlacementsOn } from "../validation/volumes.ts";
+import { volumesNeedingReboot } from "../validation/volumes.ts";
 import { movesNodeIp } from "./move.ts";
 import type { Situation } from "./task.ts";
 
@@ -57,10 +57,8 @@ export function findReasonsInEdit(
     reasons.push({ type: "boot-setting" });
   for (const leftover of findLeftovers(from, to)) reasons.push({ type: "removal", leftover });
   if (movesNodeIp(node, kubeNode, from, to)) reasons.push({ type: "move" });
-  const volumes = editsVolumes(from, to) ? editedPlacementsOn(node, machine) : [];
-  for (const { volume, status, outcome } of volumes)
-    if (outcome.type !== "kept" && (status?.device !== undefined || status?.phase === "failed"))
-      reasons.push({ type: "volume", id: volume.id });
+  if (editsVolumes(from, to))
+    for (const id of volumesNeedingReboot(node, machine)) reasons.push({ type: "volume", id });
   return reasons;
 }
 

@@ -1,17 +1,24 @@
 /** What a node's tasks mean for its volumes: the disks that Talos formats, and unsafe reboots. */
 
 import { livePartOf } from "../../machine-config/impact.ts";
+import type { Leftover } from "../../machine-config/leftovers.ts";
 import { needsSystemDisk } from "../../machine-config/volume-layout.ts";
 import { type Placement, targetsOf } from "../../machine-config/volume-placement.ts";
 import { encryptsState, mayLockState } from "../../machine-config/volumes.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import type { Finding } from "../model/finding.ts";
+import { type Finding, prevents } from "../model/finding.ts";
 import { type Format, reboots } from "../model/plan.ts";
 import { diskIdOf } from "../observe/data/install.ts";
 import { describeDevice, type InstallDisks, systemDiskOf } from "../observe/install-disk.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
+import { editsStorage } from "../observe/volumes.ts";
 import { refuseLockingReboot } from "../validation/volume-keys.ts";
-import { checkBoot, creatablePlacementsOn, placementsOnInstall } from "../validation/volumes.ts";
+import {
+  checkBoot,
+  creatablePlacementsOn,
+  placementsOnInstall,
+  volumesNeedingReboot,
+} from "../validation/volumes.ts";
 import type { Task } from "./task.ts";
 
 /** Returns an action's field `formats` for the new ones among these volumes, if there are any. */
@@ -42,7 +49,17 @@ export function formatsOnInstall(node: NodeSpec, disks: InstallDisks | undefined
 export const formatsOnChange = (node: NodeSpec, machine: ConfiguredNode) =>
   formatsOf(creatablePlacementsOn(node, machine));
 
-/** Refuses tasks that reboot a node, if that boot would lock the node or lose a volume. */
+/**
+ * Returns a leftover for each volume whose edit needs a reboot. If a run is killed after it has
+ * applied such an edit, only that record tells the next run to reboot the node.
+ */
+export function leftoversOfVolumes(machineConfig: string, machine: ConfiguredNode): Leftover[] {
+  if (!editsStorage(machine.active, machineConfig)) return [];
+  const ids = volumesNeedingReboot({ machineConfig }, machine);
+  return ids.map((id) => ({ key: `settings of the volume ${id}` }));
+}
+
+/** Refuses tasks that reboot a node, if that boot would lock the node or harm a volume. */
 export function checkReboots(
   tasks: readonly Task[],
   node: NodeSpec,
@@ -56,5 +73,11 @@ export function checkReboots(
   const locks =
     encryptsState(active) &&
     mayLockState(node.machineConfig, livePartOf(before, first.config, talosVersion));
-  return [...(locks ? [refuseLockingReboot()] : []), ...checkBoot(node, machine, "declared")];
+  const refusals = checkBoot(node, machine, "declared").filter(prevents);
+  // An upgrade that precedes the edit of the volumes boots with the active config.
+  const bootsActive = refusals.length === 0 && editsStorage(first.config, node.machineConfig);
+  return [
+    ...(locks ? [refuseLockingReboot()] : []),
+    ...(bootsActive ? checkBoot(node, machine, "active") : refusals),
+  ];
 }

@@ -1,9 +1,8 @@
 /** Checks that Talos will end up on a new node's declared disk. */
 
-import type { Disk } from "../../clients/talos/api.ts";
+import type { Disk, MachineFacts } from "../../clients/talos/api.ts";
+import { overlayIn } from "../../machine-config/image-traits.ts";
 import { isBootImage } from "../../machine-config/install-disk.ts";
-import { documentsIn } from "../../machine-config/parse.ts";
-import { readAll } from "../../machine-config/read.ts";
 import { shellWord } from "../../util/command-line.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
@@ -18,19 +17,17 @@ export const wipeCommand = (address: string, disk: string) =>
  * Compares the disk that Talos would use with `installDisk`.
  *
  * @param address - Where the machine answers in maintenance mode.
- * @param disks - Undefined if they were not read, as in a preview without access to the cluster.
  */
 export function checkInstallDisk(
   node: NodeSpec,
   address: string,
-  disks: InstallDisks | undefined,
+  { disks, facts }: { readonly disks?: InstallDisks; readonly facts?: MachineFacts },
 ): Finding[] {
   if (!disks) return [];
-  if (disks.talosOn)
-    return [
-      ...checkExisting(node, address, disks.talosOn, disks),
-      ...warnOfUnfinished(node, address, disks.talosOn, disks),
-    ];
+  if (disks.talosOn) {
+    const unfinished = refuseUnfinished(address, disks.talosOn, disks, facts);
+    return [...unfinished, ...checkExisting(node, address, disks.talosOn, disks)];
+  }
 
   const { installDisk } = node;
   // The whole config selects `selected`, and `installDisk` alone selects `declared`.
@@ -40,7 +37,7 @@ export function checkInstallDisk(
   const [first, ...others] = selected;
   if (!first) {
     const message = `its config selects no disk (installDisk is ${installDisk}). It has ${list(all)}`;
-    return [refusalIf("install-disk", !mayAddDisks(node), message)];
+    return [refusalIf("install-disk", !disks.mayGetMore, message)];
   }
 
   if (declared && !declared.includes(first)) {
@@ -98,37 +95,36 @@ function checkExisting(
 const installerPartitions = ["EFI", "BIOS", "BOOT", "META"];
 
 /**
- * Warns if the installer may not have finished on the disk of a node that is installed again. Talos
- * would take that disk as installed, and run from the medium. The installer writes META last, but
- * that is no proof: META is also blank on a disk that was written from a disk image.
+ * Refuses a disk on which the installer may not have finished. Talos would take that disk as
+ * installed, and run from the medium. The installer writes META last, so a blank META is the sign.
+ * META is also blank in the disk images for arm64 and SecureBoot, which a board always boots from.
+ *
+ * @see `handleMeta` in Talos's cmd/installer/pkg/install, and `buildImage` in pkg/imager
  */
-function warnOfUnfinished(
-  { generation }: NodeSpec,
+function refuseUnfinished(
   address: string,
   talosOn: string,
   { volumes }: InstallDisks,
+  facts: MachineFacts | undefined,
 ): Finding[] {
   const partitions = volumes.filter(({ parent }) => parent === talosOn);
   const isUnused = partitions.every(({ label = "" }) => installerPartitions.includes(label));
   const hasBlankMeta = partitions.some(({ label, format }) => label === "META" && !format);
-  if (generation === 1 || !isUnused || !hasBlankMeta) return [];
+  if (!isUnused || !hasBlankMeta) return [];
+  const isBoard = Boolean(facts?.schematic && overlayIn(facts.schematic));
+  if (isBoard && !volumes.some(isBootImage)) return [];
   const wipe = wipeCommand(address, talosOn.slice("/dev/".length));
   return [
-    warning(
+    refusal(
+      "unfinished-install",
       `the installation of Talos on ${talosOn} looks unfinished. Talos would not repeat it, and ` +
         "the machine could not boot from that disk",
       command(
-        "Unless the machine boots from a disk image, as in a cloud or from an SD card, erase the " +
-          `disk first (${wipe}), and boot from the ISO again.`,
+        `If the machine has booted from an ISO or the network, erase the disk (${wipe}), and ` +
+          "boot it that way again. Only if it has booted from a disk image, use the override.",
       ),
     ),
   ];
-}
-
-/** Whether a machine may get more disks with its config, from a RAID array or a disk's driver. */
-function mayAddDisks({ machineConfig }: NodeSpec): boolean {
-  const documents = documentsIn(machineConfig);
-  return [...readAll(documents, "virtualDisks"), ...readAll(documents, "kernelModules")].length > 0;
 }
 
 const isWritable = ({ readonly, cdrom }: Disk) => !readonly && !cdrom;

@@ -64,7 +64,8 @@ export function findLostVolumeKeys(node: NodeSpec, { active, details }: Configur
     }
     // Any other volume's keys can be rolled back after a reboot. A locked STATE leaves no API.
     if (!kept || id !== "STATE") return [];
-    const { status } = details?.volumes?.active.find(({ volume }) => volume.id === id) ?? {};
+    const { status } =
+      details?.volumes?.active.placements.find(({ volume }) => volume.id === id) ?? {};
     const common = commonStateKeys(active, node.machineConfig);
     if (common.length === keys.length || common.some((key) => isEnrolled(key, status))) return [];
     return kept.some((key) => isEnrolled(key, status)) ? refuseKmsAddress() : refuseUnenrolled();

@@ -3,6 +3,7 @@
  * machine-config/volume-placement.ts works out what Talos will do, and this file judges that.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { reinstallAdvice } from "../../machine-config/immutable.ts";
 import {
   describeNoRoom,
@@ -18,28 +19,37 @@ import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { describeDevice, type InstallDisks } from "../observe/install-disk.ts";
 import { type ConfiguredNode, isObservedBroken } from "../observe/observe.ts";
-import type { ObservedVolumes } from "../observe/volumes.ts";
+import { awaitsCreation, editsStorage, type ObservedVolumes } from "../observe/volumes.ts";
 import { runbook } from "../stop/catalog.ts";
 import { edit } from "../stop/remedy.ts";
+import { checkCoveredFiles, checkDiskNames, checkOverwrittenData } from "./install-data.ts";
 
 /** Places the volumes of a machine that has yet to install Talos. */
 export const placementsOnInstall = ({ machineConfig }: NodeSpec, disks: InstallDisks | undefined) =>
   disks?.placements ?? placeUnread(machineConfig, undefined);
 
 /** Places the declared volumes of a running node. */
-const placementsOn = ({ machineConfig }: NodeSpec, { active, details }: ConfiguredNode) =>
-  details?.volumes?.declared ?? placeUnread(machineConfig, active);
+const placementsOn = (
+  { machineConfig }: Pick<NodeSpec, "machineConfig">,
+  { active, details }: ConfiguredNode,
+) => details?.volumes?.declared.placements ?? placeUnread(machineConfig, active);
 
 /** Places the volumes that a node's edit adds or changes. */
-export const editedPlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
+const editedPlacementsOn = (node: Pick<NodeSpec, "machineConfig">, machine: ConfiguredNode) =>
   placementsOn(node, machine).filter(({ volume }) => !hasVolume(machine.active, volume));
 
 /**
- * Whether Talos has yet to create an unchanged volume: it waits for another volume, or its disk has
- * gone since the boot. Talos keeps trying to create a failed volume, so no change brings that about.
+ * Lists the IDs of the edited volumes that need a reboot. Talos does not change a volume's device
+ * until the next boot, and pods that started while a volume had failed keep an empty directory.
  */
-const awaitsCreation = ({ status, outcome }: Placement) =>
-  "targets" in outcome && (status?.phase === "waiting" || status?.phase === "ready");
+export const volumesNeedingReboot = (
+  node: Pick<NodeSpec, "machineConfig">,
+  machine: ConfiguredNode,
+): string[] =>
+  editedPlacementsOn(node, machine)
+    .filter(({ outcome }) => outcome.type !== "kept")
+    .filter(({ status }) => status?.device !== undefined || status?.phase === "failed")
+    .map(({ volume }) => volume.id);
 
 /** Places the volumes that a change of a running node may cause Talos to create. */
 export const creatablePlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =>
@@ -100,21 +110,46 @@ function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string
  */
 function selectLostAtBoot(machine: ConfiguredNode, config: keyof ObservedVolumes): Placement[] {
   const works = !isObservedBroken(machine);
-  return (machine.details?.volumes?.[config] ?? []).filter(
+  return (machine.details?.volumes?.[config].placements ?? []).filter(
     ({ volume, isInUse, outcome: { type } }) =>
       (type === "conflict" || type === "fails") && (isInUse || (works && holdsUpBoot(volume))),
   );
 }
 
-/** Refuses a boot with a config that would lose a volume. */
-export const checkBoot = (node: NodeSpec, machine: ConfiguredNode, config: keyof ObservedVolumes) =>
-  checkPlacements(node, selectLostAtBoot(machine, config)).map(
+/** Refuses an edit of a running node whose volumes cannot be set up, or would harm data. */
+export function checkEditedVolumes(node: NodeSpec, machine: ConfiguredNode): Finding[] {
+  const isEdited = editsStorage(machine.active, node.machineConfig);
+  return [
+    ...checkPlacements(node, editedPlacementsOn(node, machine)),
+    ...checkOverwrittenData(node, creatablePlacementsOn(node, machine)),
+    ...(isEdited ? checkCoveredFiles(node, machine.details?.volumes?.declared) : []),
+  ];
+}
+
+/** Refuses a boot with a config that would lose a volume, hide files or format another disk. */
+export function checkBoot(node: NodeSpec, machine: ConfiguredNode, config: keyof ObservedVolumes) {
+  const boot = machine.details?.volumes?.[config];
+  const lost = checkPlacements(node, selectLostAtBoot(machine, config)).map(
     (finding): Finding => ({ ...finding, message: `it cannot reboot safely: ${finding.message}` }),
   );
+  if (lost.length > 0) return lost;
+  return [...checkDiskNames(node, boot?.placements ?? []), ...checkCoveredFiles(node, boot)];
+}
 
 /** Selects the volumes that a boot with the active config would create on a disk. */
 export const createdAtBoot = ({ details }: ConfiguredNode) =>
-  (details?.volumes?.active ?? []).filter(awaitsCreation);
+  (details?.volumes?.active.placements ?? []).filter(awaitsCreation);
+
+/** Whether an edit ends the risk that a boot formats another disk, or hides files. */
+function isBootMadeSafe({ details }: ConfiguredNode): boolean {
+  if (!details?.volumes) return false;
+  const { active, declared } = details.volumes;
+  const isDeclared = ({ volume }: Placement) =>
+    declared.placements.some((each) => isDeepStrictEqual(each.volume, volume));
+  const endsSwap = active.placements.some((each) => each.afterSwap && !isDeclared(each));
+  const stillSwaps = declared.placements.some(({ afterSwap }) => afterSwap);
+  return (endsSwap && !stillSwaps) || (active.covered.length > 0 && declared.covered.length === 0);
+}
 
 /**
  * Whether a boot with the active config would lock a node, lose a volume, or format a disk. A new
@@ -122,6 +157,7 @@ export const createdAtBoot = ({ details }: ConfiguredNode) =>
  */
 export const endangersBoot = (machine: ConfiguredNode) =>
   locksState(machine.active) ||
+  isBootMadeSafe(machine) ||
   selectLostAtBoot(machine, "active").length > 0 ||
   createdAtBoot(machine).some(({ status }) => status?.phase === "ready");
 

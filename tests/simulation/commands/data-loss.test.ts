@@ -315,6 +315,7 @@ describe("if the system disk fails and the data disk becomes /dev/sda", () => {
 test("the preview names the partitions that a new node loses", async () => {
   const sim = await smallCluster();
   sim.addNode("w2").disks.rename("sdb", "sda");
+  sim.stack.node("w2").eraseData = [dataPartitionOf({ hostname: "w2" })];
   expect(await previewText(sim)).toMatch(/w2.*the installation erases.*u-media/s);
   await converge(sim);
 });

@@ -3,6 +3,7 @@
  * After a green run, each volume has to show the data that it had before.
  */
 import * as fc from "fast-check";
+import { hostnamesOf } from "../../../lib/rollout/model/declared.ts";
 import type { NewDisk } from "../model/disks.ts";
 import { kmsAddress } from "../model/luks.ts";
 import type { Machine } from "../model/machine.ts";
@@ -231,7 +232,7 @@ export async function playVolumes(sim: Simulation, story: VolumeStory, tally: Ta
     if (round.reboot === "powerCut") assertSurvivesPowerCut(sim);
     if (round.reboot !== "command") continue;
     const assertSameVolumes = watchVolumes(sim);
-    const { outcome, error } = await sim.reboot();
+    const { outcome, error } = await acceptingSwaps(sim, () => sim.reboot());
     sim.assert(outcome === "succeeded", `volumes: a reboot after a green run stops: ${error}`);
     assertSameVolumes();
   }
@@ -302,7 +303,7 @@ async function playRound(sim: Simulation, before: Wishes[], round: Round, tally:
   if (round.movesKms && run.outcome === "refused") sim.stack.talosVersion = talosVersion;
   const wishes = hasSwapped() && !usesNames ? respelled : before;
   declare(sim, wishes);
-  const { outcome, error } = await sim.up();
+  const { outcome, error } = await acceptingSwaps(sim, () => sim.up());
   sim.assert(outcome === "succeeded", `volumes: going back stops: ${error}`);
   assertSameVolumes();
   return wishes;
@@ -326,12 +327,29 @@ function prepareRound(sim: Simulation, round: Round, swapping: Machine | undefin
 async function upWithConsent(sim: Simulation, { kill, consents }: Round): Promise<RunResult> {
   const first = await upWithKill(sim, kill);
   if (first.outcome === "killed") return sim.up();
-  const refusals = first.plan?.prevented.refusals.filter(({ check }) => check === "disk-data");
-  if (!consents || !refusals?.length) return first;
-  for (const { hostnames, remedies } of refusals)
-    for (const hostname of hostnames)
-      sim.stack.node(hostname).eraseData = remedies.flatMap((remedy) =>
-        remedy.action === "erase-data" ? remedy.names : [],
-      );
-  return sim.up();
+  return consents && consentTo(sim, first) ? sim.up() : first;
+}
+
+/** Puts the data that a run's refusals list into `eraseData`. False if they list none. */
+function consentTo({ stack }: Simulation, { plan, stops }: RunResult): boolean {
+  const refusals = [
+    ...(plan?.prevented.refusals ?? []),
+    ...stops.map(({ nodes = [], remedies = [] }) => ({ hostnames: hostnamesOf(nodes), remedies })),
+  ];
+  const consents = refusals.flatMap(({ hostnames, remedies }) =>
+    remedies.flatMap((remedy) =>
+      remedy.action === "erase-data" ? hostnames.map((each) => [each, remedy.names] as const) : [],
+    ),
+  );
+  for (const [hostname, names] of consents)
+    stack.node(hostname).eraseData = [...(stack.node(hostname).eraseData ?? []), ...names];
+  return consents.length > 0;
+}
+
+/** Repeats a run while it refuses to reboot a node that finds a volume by its disk's name. */
+async function acceptingSwaps(sim: Simulation, run: () => Promise<RunResult>): Promise<RunResult> {
+  let result = await run();
+  for (const _ of sim.stack.nodes)
+    if (result.error.includes("If names swap") && consentTo(sim, result)) result = await run();
+  return result;
 }

@@ -1,5 +1,5 @@
-/** The simulation's safety checks for the disks that Talos writes to for a new volume. */
-import { type Disk, hasForeignFiles, pathOf } from "./disks.ts";
+/** The simulation's safety checks for what an installation or a volume does to disks and files. */
+import { consentNamesOf, type Disk, type DiskPartition, hasForeignFiles, pathOf } from "./disks.ts";
 import type { Machine } from "./machine.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import { namesIn, type Run } from "./process.ts";
@@ -12,6 +12,17 @@ interface Consent {
   readonly eraseData: readonly string[];
   /** The machine's count of changes to its disks. No plan can foresee a later one. */
   readonly diskChanges: number;
+  /** Its count of swapped names, if a run has rebooted it since. That run must allow for a swap. */
+  readonly swaps?: number;
+}
+
+/** The partitions that a reinstallation may erase from the node's former system disk. */
+const ownLabels = /^(EFI|BIOS|BOOT|META|STATE|EPHEMERAL|ETCD)$/;
+
+function eraseDataOf(run: Run, machine: Machine): string[] {
+  const node = run.declared.nodes.find(({ address }) => machine.isAt(address));
+  const ofCommand = (run.namedData ?? []).map((name) => name.replace(`${machine.hostname}:`, ""));
+  return [...(node?.eraseData ?? []), ...ofCommand];
 }
 
 /** Checks that Talos writes only to the disks that a plan has named. */
@@ -43,11 +54,38 @@ export class DiskWrites {
         disks.set(id, "any");
       else if (named.length > 0) disks.set(id, named);
     }
-    const node = run.declared.nodes.find(({ address }) => machine.isAt(address));
-    const ofCommand = (run.namedData ?? []).map((name) => name.replace(`${hostname}:`, ""));
-    const eraseData = [...(node?.eraseData ?? []), ...ofCommand];
+    const eraseData = eraseDataOf(run, machine);
     this.#consents.set(machine, { disks, eraseData, diskChanges: machine.disks.changes });
-    volumes.onWrite = (id, disk) => this.#check(machine, id, disk);
+    volumes.onWrite = (id, disk, partition) => this.#check(machine, id, disk, partition);
+    volumes.onCover = (id, path) => this.#checkCover(machine, id, path);
+  }
+
+  /** Called before a run sends a machine in maintenance mode its config. */
+  onInstall(run: Run, machine: Machine, config: MachineConfig, isReinstall: boolean): void {
+    const { hostname, disks, installed } = machine;
+    this.onConfig(run, machine, config);
+    this.onReboot(run, machine);
+    if (installed) {
+      const mayBeImage = namesIn(run).includes(`check/unfinished-install/${hostname}`);
+      if (!disks.find("META")?.partition.filesystem && !mayBeImage)
+        this.#report(`consent: an unfinished installation on ${hostname} is taken as installed`);
+      return;
+    }
+    const disk = machine.installDiskFor(config);
+    const data = disk.partitions.filter(
+      ({ label = "" }) => !(isReinstall && ownLabels.test(label)),
+    );
+    const named = eraseDataOf(run, machine);
+    if (!consentNamesOf(disk, data).every((name) => named.includes(name)))
+      this.#report(`data: the installation erases ${pathOf(disk)} of ${hostname} unnamed`);
+  }
+
+  /** Called before a run reboots a machine. */
+  onReboot(run: Run, machine: Machine): void {
+    const consent = this.#consents.get(machine);
+    if (!consent) return;
+    const eraseData = [...consent.eraseData, ...eraseDataOf(run, machine)];
+    this.#consents.set(machine, { ...consent, eraseData, swaps: machine.disks.swaps });
   }
 
   /** Whoever applies a config by hand has chosen its disks. */
@@ -56,20 +94,44 @@ export class DiskWrites {
       if (!machine.volumes.isReady(id)) this.#consents.get(machine)?.disks.set(id, "any");
   }
 
-  #check(machine: Machine, id: string, disk: Disk): void {
-    const { disks, eraseData, diskChanges } = this.#consents.get(machine) as Consent;
-    if (machine.disks.changes !== diskChanges) return;
+  /** Returns a machine's consent, unless its disks have changed in a way that no run foresees. */
+  #consentOf(machine: Machine): Consent | undefined {
+    const consent = this.#consents.get(machine) as Consent;
+    const { changes, swaps } = machine.disks;
+    return changes - consent.diskChanges === swaps - (consent.swaps ?? swaps) ? consent : undefined;
+  }
+
+  #check(machine: Machine, id: string, disk: Disk, partition: DiskPartition | undefined): void {
+    const consent = this.#consentOf(machine);
+    if (!consent) return;
+    const { disks, eraseData, diskChanges } = consent;
     const place = `${pathOf(disk)} of ${machine.hostname}`;
+    if (disk.attachedBy) this.#report(`data: ${id} is written to ${place}, which is a pod's`);
+
+    // A new partition in a GPT overwrites nothing.
+    const overwritten = disk.table === "gpt" ? [partition ?? []].flat() : disk.partitions;
+    const hasFiles = hasForeignFiles({ ...disk, partitions: overwritten });
+    const isNamed = consentNamesOf(disk, overwritten).every((name) => eraseData.includes(name));
+    if (hasFiles && !isNamed) this.#report(`data: ${id} overwrites the files on ${place} unnamed`);
+
     const named = disks.get(id) ?? [];
     // Talos creates its own volumes again after a reset, which has its own consent.
     const isOwn = /^[A-Z]+$/.test(id) && disk === machine.disks.system;
-    if (!isOwn && named !== "any" && !named.includes(disk.serial))
+    if (isOwn || named === "any" || named.includes(disk.serial)) return;
+    if (machine.disks.changes === diskChanges)
       this.#report(`plan: Talos writes ${id} to ${place}, which no plan has named`);
+    else if (!disk.table && !disk.filesystem && !this.#isFormattedAnyway(consent, disk))
+      this.#report(`plan: a swap of names lets Talos format ${place} for ${id}`);
+  }
 
-    const isNamed = disk.partitions.every(({ number }) =>
-      eraseData.includes(`${disk.serial}#${number}`),
-    );
-    if (disk.table === "mbr" && hasForeignFiles(disk) && !isNamed)
-      this.#report(`data: ${id} overwrites the files on ${place} unnamed`);
+  /** Whether the user has named a blank disk, or a plan has shown it for any volume. */
+  #isFormattedAnyway({ disks, eraseData }: Consent, { serial }: Disk): boolean {
+    return [...eraseData, ...disks.values()].flat().includes(serial);
+  }
+
+  #checkCover(machine: Machine, id: string, path: string): void {
+    const consent = this.#consentOf(machine);
+    if (consent && consent.disks.get(id) !== "any" && !consent.eraseData.includes(path))
+      this.#report(`data: ${id} hides the files in ${path} of ${machine.hostname} unnamed`);
   }
 }

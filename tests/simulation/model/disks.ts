@@ -32,7 +32,18 @@ export interface Disk extends Device {
   name: string;
   table?: "gpt" | "mbr";
   partitions: DiskPartition[];
+  /** How a storage driver has attached it for a pod, whose raw data it then holds. */
+  readonly attachedBy?: keyof typeof attachments;
 }
+
+const attachments = {
+  iscsi: { transport: "iscsi", bus_path: "/platform/host2/session1/target2:0:0/2:0:0:1" },
+  rbd: { transport: "", bus_path: "/rbd/0" },
+  nvmeOf: { transport: "nvme", bus_path: "/virtual", model: "SPDK bdev Controller" },
+};
+
+/** The filesystems that udev knows, and Talos's own prober does not. */
+const unknownToTalos = ["ntfs", "exfat", "bitlocker"];
 
 /** A further disk. */
 export interface NewDisk {
@@ -47,6 +58,7 @@ export interface NewDisk {
   readonly holds?: "mbr" | "gpt" | "filesystem";
   /** The type of that filesystem. By default `ext4`. */
   readonly format?: string;
+  readonly attachedBy?: Disk["attachedBy"];
 }
 
 const foreignFile = "foreign";
@@ -61,10 +73,11 @@ const bootPartitions = [
 export const pathOf = ({ name }: Disk, partition?: DiskPartition) =>
   `/dev/${name}${partition ? `${/\d$/.test(name) ? "p" : ""}${partition.number}` : ""}`;
 
-/** What Talos recognizes on a device. It takes a disk with an MBR for blank. */
+/** What Talos recognizes on a device. It takes a disk with an MBR, or with NTFS, for blank. */
 export function formatOf(device: Device | Disk): string {
   if ("table" in device && device.table === "gpt") return "gpt";
-  return device.keySlots ? "luks" : (device.filesystem?.type ?? "");
+  const type = device.keySlots ? "luks" : (device.filesystem?.type ?? "");
+  return unknownToTalos.includes(type) ? "" : type;
 }
 
 /** The partitions that Talos knows. */
@@ -96,11 +109,15 @@ export function erase(disk: Disk): void {
 export const blockDeviceOf = (disk: Disk): BlockDevice => ({
   dev_path: pathOf(disk),
   serial: disk.serial,
-  symlinks: [`/dev/disk/by-id/ata-${disk.serial}`],
+  symlinks: [
+    `/dev/disk/by-id/ata-${disk.serial}`,
+    ...(disk.filesystem ? [`/dev/disk/by-uuid/${disk.filesystem.uuid}`] : []),
+  ],
   transport: "sata",
   size: disk.bytes,
   pretty_size: `${Math.round(disk.bytes / 1e9)} GB`,
   model: "QEMU HARDDISK",
+  ...(disk.attachedBy && attachments[disk.attachedBy]),
 });
 
 /** A disk and its partitions, as Talos has discovered them. */
@@ -112,11 +129,18 @@ export function contentsOf(disk: Disk): DiskContent[] {
     if (disk.table === "mbr") return place;
     return { ...place, label, format: formatOf(partition), uuid, bytes, offset };
   };
-  return [
-    { device: parent, format: formatOf(disk), uuid: disk.filesystem?.uuid, bytes: disk.bytes },
-    ...disk.partitions.map(describe),
-  ];
+  const format = formatOf(disk);
+  const uuid = format ? disk.filesystem?.uuid : undefined;
+  return [{ device: parent, format, uuid, bytes: disk.bytes }, ...disk.partitions.map(describe)];
 }
+
+/** The names by which a user consents to losing a disk's filesystem, or some of its partitions. */
+export const consentNamesOf = (disk: Disk, partitions = disk.partitions): string[] => [
+  ...(disk.filesystem ? [disk.filesystem.uuid] : []),
+  ...partitions.map(({ uuid, number }) =>
+    disk.table === "mbr" ? `${disk.serial}#${number}` : uuid,
+  ),
+];
 
 /** The UUID of the partition `u-media`, which a machine's second disk has at first. */
 export const dataPartitionOf = ({ hostname }: { hostname: string }) => `uuid-of-${hostname}-media`;
@@ -134,6 +158,8 @@ export class Disks {
   missing: Disk | undefined;
   /** Counts how often a disk has come or gone, or has got another name. */
   changes = 0;
+  /** Counts those of the changes in which two disks have swapped their names at a boot. */
+  swaps = 0;
   readonly #hostname: string;
   readonly #onChange: () => void;
   #nextSwap: [string, string] | undefined;
@@ -160,8 +186,9 @@ export class Disks {
   }
 
   /** Plugs in a disk. */
-  add(name: string, { serial = `disk-${name}`, size, holds, format = "ext4" }: NewDisk = {}): Disk {
-    const disk: Disk = { serial, name, bytes: bytesOf(size ?? "64GiB"), partitions: [] };
+  add(name: string, options: NewDisk = {}): Disk {
+    const { serial = `disk-${name}`, size = "64GiB", holds, format = "ext4", attachedBy } = options;
+    const disk: Disk = { serial, name, bytes: bytesOf(size), partitions: [], attachedBy };
     if (holds) {
       const device = holds === "filesystem" ? disk : this.addPartition(disk, disk.bytes - 2 * MiB);
       device.filesystem = this.newFilesystem(format);
@@ -266,6 +293,7 @@ export class Disks {
       this.remove(lost.serial);
     }
     if (this.#nextSwap && !this.missing) {
+      this.swaps++;
       this.rename(...this.#nextSwap);
       this.keepNames();
     }

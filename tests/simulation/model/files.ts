@@ -10,7 +10,9 @@ const fileBytes = 2_000_000;
 const systemFiles = [
   "/opt/cni/bin/cilium-cni",
   "/var/lib/containerd/meta.db",
+  "/var/lib/kubelet/cpu_manager_state",
   "/var/lib/kubelet/pods/1/volumes/data",
+  "/var/log/kubelet.log",
   "/var/log/pods/0.log",
   "/var/mnt/media/",
 ];
@@ -21,7 +23,8 @@ function filesOf({ storage }: Cluster, machine: Machine): string[] {
     ...storage.sharedPathsOn(machine),
     ...(machine.etcdData ? ["/var/lib/etcd/member"] : []),
   ];
-  return [...systemFiles, ...directories.map((directory) => `${directory}/data`)];
+  const data = directories.map((directory) => `${directory}/data`);
+  return [...systemFiles, ...data, ...machine.volumes.looseFiles];
 }
 
 /** The entries of a directory. Undefined if it does not exist. */

@@ -57,7 +57,11 @@ export class Volumes {
   /** What Talos reported before the last change of the config. */
   earlierStatuses: Record<string, VolumeStatus> = {};
   /** Called before Talos partitions, encrypts or formats something on a disk. */
-  onWrite: (volume: string, disk: Disk) => void = () => {};
+  onWrite: (volume: string, disk: Disk, partition?: DiskPartition) => void = () => {};
+  /** Called when Talos mounts a volume over files that pods could see until then. */
+  onCover: (volume: string, path: string) => void = () => {};
+  /** The files on EPHEMERAL that a volume has hidden already. */
+  readonly #covered = new Set<string>();
   readonly #cluster: Cluster;
   readonly #disks: Disks;
   readonly #volumes = new Map<string, Volume>();
@@ -125,6 +129,15 @@ export class Volumes {
     const { files = [], prefix } = this.#directoryOf(id);
     const paths = [...files].filter((path) => path.startsWith(prefix));
     return paths.map((path) => path.slice(prefix.length));
+  }
+
+  /** The paths of the files from `writeFile` that are on EPHEMERAL, and that no volume hides. */
+  get looseFiles(): string[] {
+    const ephemeral = this.#volumes.get("EPHEMERAL")?.place;
+    return [...((ephemeral && deviceAt(ephemeral).filesystem?.files) ?? [])]
+      .map((file) => /^u-([^/]+)\/(.*)/.exec(file) ?? [])
+      .filter(([, name]) => name && !(this.isReady(`u-${name}`) && this.diskOf(`u-${name}`)))
+      .map(([, name, file]) => `/var/mnt/${name}/${file}`);
   }
 
   /** The directory of a volume that is not mounted is on EPHEMERAL. */
@@ -304,12 +317,19 @@ export class Volumes {
       this.#overwrite(id, place);
       device.filesystem = this.#disks.newFilesystem(filesystem);
     }
+    const { mountPath } = volume;
+    const hidden = this.looseFiles.filter(
+      (file) => id !== "EPHEMERAL" && file.startsWith(`${mountPath}/`) && !this.#covered.has(file),
+    );
+    for (const file of hidden) this.#covered.add(file);
+    if (mountPath && hidden.length > 0) this.onCover(id, mountPath);
     volume.phase = "ready";
   }
 
   #overwrite(id: string, { disk, partition }: Place): void {
-    this.onWrite(id, disk);
+    this.onWrite(id, disk, partition);
     if (!partition && disk.table) erase(disk);
+    (partition ?? disk).filesystem = undefined;
   }
 }
 

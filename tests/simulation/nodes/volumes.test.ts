@@ -39,15 +39,19 @@ function declare(sim: Simulation, ...patches: Patch[]): void {
   sim.stack.node("w1").patches = patches;
 }
 
-/** A cluster whose w1 has the blank disks sdc and sdd, and these volumes with a file in u-data. */
+/**
+ * A cluster whose w1 has the blank disks sdc and sdd, and these volumes with a file in u-data. Its
+ * user accepts that a swap of names formats sdd.
+ */
 async function withVolumes(...patches: Patch[]) {
   const sim = await newCluster();
   const w1 = sim.machine("w1");
   w1.disks.add("sdc");
   w1.disks.add("sdd");
+  sim.stack.node("w1").eraseData = ["disk-sdd"];
   declare(sim, ...patches);
   await converge(sim);
-  w1.volumes.writeFile("u-data", "photo");
+  if (w1.volumes.isReady("u-data")) w1.volumes.writeFile("u-data", "photo");
   return { sim, w1 };
 }
 
@@ -229,6 +233,7 @@ describe("a new machine", () => {
   test("has the partitions of an MBR on its install disk listed", async () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.machine("c1").disks.replace("sda", { holds: "mbr" });
+    sim.stack.node("c1").eraseData = ["new-sda#1"];
     expect(await previewText(sim)).toContain("the installation erases new-sda#1 (/dev/sda1)");
   });
 });
@@ -375,6 +380,8 @@ describe("an existing volume", () => {
     declare(sim);
     await converge(sim);
     declare(sim, whole);
+    expectStopped(await sim.up(), { check: "disk-data", message: "over the files" });
+    sim.stack.node("w1").eraseData = ["/var/mnt/data"];
     await converge(sim);
   });
 

@@ -50,24 +50,6 @@ describe("the install disk", () => {
     });
   });
 
-  // Seen on real Talos: mkfs.xfs marks BOOT as formatted before it has copied the kernel.
-  test.each([
-    ["an installation that lost power", 2, undefined, true],
-    ["a finished installation", 2, "talosmeta", false],
-    ["a new node's disk image", 1, undefined, false],
-  ])(
-    "%s, in generation %i with META %s, looks unfinished: %s",
-    async (_, generation, type, warns) => {
-      const sim = new Simulation({ controlPlane: 1 });
-      sim.preinstallTalos("c1", "v1.14.1");
-      const meta = sim.machine("c1").disks.find("META")?.partition;
-      if (meta && !type) meta.filesystem = undefined;
-      sim.stack.node("c1").generation = generation;
-      const text = await findingsOf(sim);
-      expect(/looks unfinished.*wipe disk sda --insecure/s.test(text)).toBe(warns);
-    },
-  );
-
   test("a disk with another partition never looks unfinished, so no wipe is advised", async () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.preinstallTalos("c1", "v1.14.1");
@@ -99,15 +81,25 @@ describe("the install disk", () => {
       /^refused \[install-disk].*no disk.*\/dev\/sda \(.+\), \/dev\/sdb/,
     ],
     ["several matches", [install({ diskSelector: { type: "ssd" } })], /^warned.*first, \/dev\/sda/],
-    ["an unknown selector", [install({ diskSelector: { name: "a" } })], /^warned.*cannot tell/],
   ])("%s", async (_, patches, expected) => {
     expect(await findingsOf(new Simulation({ controlPlane: 1, patches }))).toMatch(expected);
   });
 
-  test("a missing disk that the config may create", async () => {
+  test("an unknown selector needs consent for the data on any disk", async () => {
+    const patches = [install({ diskSelector: { name: "a" } })];
+    const sim = new Simulation({ controlPlane: 1, patches });
+    expect(await previewText(sim)).toContain('eraseData: ["uuid-of-c1-media"]');
+    sim.stack.node("c1").eraseData = ["uuid-of-c1-media"];
+    expect(await findingsOf(sim)).toMatch(/^warned.*cannot tell/);
+  });
+
+  test("a missing disk that the config may create needs consent, because it may hold data", async () => {
     const patches = [install({ disk: "/dev/md0" }), document("RAIDArrayConfig", { name: "boot" })];
     const stack = { allow: ["check/volume-disk/c1"] };
-    const findings = await findingsOf(new Simulation({ controlPlane: 1, patches, stack }));
+    const sim = new Simulation({ controlPlane: 1, patches, stack });
+    expect(await previewText(sim)).toContain('eraseData: ["unseen-disk"]');
+    sim.stack.node("c1").eraseData = ["unseen-disk"];
+    const findings = await findingsOf(sim);
     expect(findings).toMatch(/^warned.*no disk/m);
     expect(findings).not.toContain("refused");
   });

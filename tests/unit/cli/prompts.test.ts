@@ -158,6 +158,21 @@ describe("init", () => {
     );
   });
 
+  test.each([
+    ["typed at the prompt", undefined, ["1234"]],
+    ["given by its serial number", "S1", ["1234"]],
+    ["given by a name that can change", "/dev/sda", undefined],
+  ])("a disk with data that is %s gets this eraseData", async (_, option, eraseData) => {
+    fakeStreams({ isTTY: option === undefined });
+    if (!option) text.mockResolvedValueOnce("sda");
+    const used = machine("192.0.2.1", dataVolumes);
+    const disks = used.disks.map((disk) => ({ ...disk, serial: "S1", eraseData: ["1234"] }));
+    const installDisk = new Map(option ? [["192.0.2.1", option]] : []);
+    const options = { stack: "new", hostnames: "a", addresses: "dhcp", installDisk };
+    const { nodes } = await askQuestions([{ ...used, disks }], options);
+    expect(nodes[0]?.disk.eraseData).toEqual(eraseData);
+  });
+
   test("says that the disk will be erased, and Enter does not select one with data", async () => {
     fakeStreams({ isTTY: true });
     text.mockClear().mockResolvedValueOnce(Symbol());

@@ -113,7 +113,12 @@ test.each([
 
 test("a request that times out names the machine, and what to do", async () => {
   const timeOut = () => Promise.reject(new UserError("timed out"));
-  const talos = { maintenanceApi: { get: timeOut }, machineFacts: timeOut, architecture: timeOut };
+  const talos = {
+    maintenanceApi: { get: timeOut },
+    diskContents: timeOut,
+    machineFacts: timeOut,
+    architecture: timeOut,
+  };
   await expect(inspectMachine(talos as never, "10.0.0.1", "v1.14")).rejects.toThrow(
     /Cannot read the \w+ of the machine at 10.0.0.1: .*timed out.*init again/s,
   );

@@ -8,23 +8,38 @@ import { readAll } from "../../../machine-config/read.ts";
 import { valueAt } from "../../../util/values.ts";
 
 const disposable = [
-  // Talos, images and logs. /var/system has the writable layer of /opt, whose files are checked
+  // Talos and images. /var/system/overlays has the writable layer of /opt, whose files are checked
   // under /opt instead. See system_volumes.go in Talos's
   // internal/app/machined/pkg/controllers/block.
-  "/var/cache",
   "/var/lib/containerd",
   "/var/lib/etcd.snapshot",
-  "/var/lib/kubelet",
-  "/var/log",
   "/var/run",
-  "/var/system",
+  "/var/system/overlays",
   "/opt/containerd",
   "/opt/nri",
+  // The kubelet's own files. The kubelet sees only this part of /var, so users keep volumes there too.
+  "/var/lib/kubelet/*_state",
+  "/var/lib/kubelet/device-plugins",
+  "/var/lib/kubelet/image_manager",
+  "/var/lib/kubelet/pki",
+  "/var/lib/kubelet/plugins",
+  "/var/lib/kubelet/plugins_registry",
+  "/var/lib/kubelet/pod-resources",
+  "/var/lib/kubelet/pods",
+  "/var/lib/kubelet/seccomp",
+  // The logs of Talos's services, of the API server and of pods.
+  "/var/log/*.log",
+  "/var/log/*.log.1",
+  "/var/log/audit",
+  "/var/log/containers",
+  "/var/log/pods",
   // CNIs.
   "/opt/cni",
   "/var/lib/calico",
   "/var/lib/cni",
   "/var/lib/kube-router",
+  "/var/log/calico",
+  "/var/log/kube-ovn",
   // The mounts of the services in https://github.com/siderolabs/extensions.
   "/var/lib/iscsi",
   "/var/lib/nfs/statd",
@@ -52,6 +67,8 @@ const disposable = [
   "/var/lib/spegel",
   "/var/lib/vector",
   "/var/lib/vl-collector",
+  "/var/log/*.pos",
+  "/var/log/flb_*.db*",
 ];
 
 /**

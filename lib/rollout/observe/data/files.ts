@@ -61,7 +61,7 @@ function selectAction(
   const leadsTo = (patterns: readonly string[]) =>
     type === "directory" && patterns.some((pattern) => relate(path, pattern) === "above");
   // The ignored paths and the volumes that contain this entry. A volume takes precedence over an
-  // ignored path around it: /var/log is ignored, but a volume at /var/log/db is not.
+  // ignored path around it: /var/lib/vector is ignored, but a volume inside it is not.
   const ignoredAround = ignored.filter((pattern) => isWithin(path, pattern));
   const volumesAround = volumes.filter((pattern) => isWithin(path, pattern));
   const holdsVolume = (outer: string) => volumesAround.some((volume) => isWithin(volume, outer));

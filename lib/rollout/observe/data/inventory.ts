@@ -21,9 +21,10 @@ import { mayProbe } from "../../model/probe-subnet.ts";
 import { attempt, orUnknown, waitFor } from "../../model/wait.ts";
 import { readInstallDisks } from "../install-disk.ts";
 import { anyApiServer, internalAddressesOf, isNodeReady, listNodes } from "../kubernetes.ts";
+import { awaitsCreation, readBoot } from "../volumes.ts";
 import { disposablePathsOf, identityPaths, isWithin, relate } from "./disposable.ts";
 import { findContent, hasContent } from "./files.ts";
-import { findInstallLosses } from "./install.ts";
+import { findInstallLosses, findSwapLosses, findVolumeLosses } from "./install.ts";
 import type { DataLoss } from "./loss.ts";
 import { readKnownData } from "./volumes.ts";
 
@@ -92,10 +93,29 @@ export async function findDataLosses(
     const inventory = { ...command, ...(await readCluster(context, command)), context };
     return [
       ...(await pMap(wipes, (wipe) => lossesOfWipe(inventory, wipe), { concurrency: 4 })),
+      ...(await pMap(wipes, (wipe) => findBootLosses(context, wipe), { concurrency: 4 })),
       ...(await pMap(command.installs ?? [], lossesOfInstall, { concurrency: 4 })),
     ].flat();
   };
   return waitFor(context, "a list of the data to erase", read, { code: "data-unknown" });
+}
+
+/** Lists what a node's volumes may overwrite or hide when it boots with its config after a wipe. */
+async function findBootLosses(context: ReadContext, wipe: PartitionWipe): Promise<DataLoss[]> {
+  const { hostname, address } = wipe.node;
+  if (wipe.erased.some(({ label }) => label === "STATE")) return [];
+  const { placements, covered } = await readBoot(context, address, wipe.machine.config);
+  const risk = "; overwritten if disks swap their names at the boot";
+  return [
+    ...findVolumeLosses(hostname, placements.filter(awaitsCreation)),
+    ...findSwapLosses(hostname, placements).map((loss) => ({
+      ...loss,
+      description: loss.description + risk,
+    })),
+    ...covered
+      .filter(({ path }) => fateOf(wipe, path) === "kept")
+      .map(({ id, path }) => ({ hostname, name: path, description: `hidden by the volume ${id}` })),
+  ];
 }
 
 /** Adds the sizes that Talos can measure in a few seconds. */

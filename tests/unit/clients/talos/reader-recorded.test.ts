@@ -144,7 +144,7 @@ describe.each([
   });
 
   test("init finds a blank machine's network and its one disk", async () => {
-    serve(recordedCalls(minor, "maintenance"));
+    serve(recordedCalls(minor, "maintenance"), resources("blockdevices"));
     expect(await inspectMachine(talos, c2, `v${minor}`)).toMatchObject({
       arch: "amd64",
       talosVersion,
@@ -178,6 +178,7 @@ describe("the resources that talosctl printed", () => {
     serve(
       recordedCalls("1.14", "maintenance"),
       printedResources(recorded("maintenance-get-extensions")),
+      resources("blockdevices"),
     );
     expect((await inspectMachine(talos, c2, "v1.14")).image).toEqual({ customization: {} });
   });

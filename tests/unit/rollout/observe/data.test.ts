@@ -102,7 +102,13 @@ async function lossesOf(setup: Setup, field: "name" | "description" = "name"): P
     report: () => {},
     signal: new AbortController().signal,
     kubernetes: () => ({ get }),
-    talos: { listFiles },
+    talos: {
+      listFiles,
+      blockDevices: async () => [],
+      diskContents: async () => [],
+      osSettings: async () => ({}),
+      systemDisk: async () => undefined,
+    },
   } as unknown as ReadContext;
   const losses = await findDataLosses(context, {
     wipes: [wipeOf("w1", setup)],
@@ -135,6 +141,8 @@ describe("files", () => {
       "/var/lib/etcd/member/snap/db",
       "/var/lib/filebeat-logging-data/meta.json",
       "/var/lib/iscsi/nodes/a/default",
+      "/var/lib/kubelet/cpu_manager_state",
+      "/var/lib/kubelet/pki/kubelet.key",
       "/var/lib/kubelet/pods/1/volumes/a",
       "/var/lib/longhorn/engine-binaries/a/longhorn",
       "/var/lib/longhorn/longhorn-disk.cfg",
@@ -144,6 +152,8 @@ describe("files", () => {
       "/var/lib/tailscale/tailscaled.state",
       "/var/lib/unknown/agent.lock",
       "/var/lib/vector/logs/checkpoints.json",
+      "/var/log/audit/kube/kube-apiserver.log",
+      "/var/log/etcd.log.1",
       "/var/log/pods/a/0.log",
       "/var/mnt/",
       "/var/openebs/local/",
@@ -153,7 +163,7 @@ describe("files", () => {
     ];
     const config = "machine: {files: [{path: /etc/nfsmount.conf}, {path: /var/written.conf}]}";
     expect(await lossesOf({ files, config, listed })).toEqual([]);
-    expect(listed.filter((path) => /kubelet|containerd/.test(path))).toEqual([]);
+    expect(listed.filter((path) => /kubelet\/|containerd/.test(path))).toEqual([]);
   });
 
   test.each([
@@ -220,13 +230,13 @@ describe("files", () => {
     ["a zone", { key: "topology.kubernetes.io/zone", operator: "In", values: ["a"] }, true],
   ])("a PersistentVolume that selects %s makes its path data: %j, %s", async (_, term, isData) => {
     const required = term && { nodeSelectorTerms: [{ matchExpressions: [term] }] };
-    const spec = { hostPath: { path: "/var/cache" }, nodeAffinity: required && { required } };
+    const spec = { hostPath: { path: "/var/iscsi" }, nodeAffinity: required && { required } };
     const objects = { persistentvolumes: [named("a", { spec })] };
-    const losses = await lossesOf({ files: ["/var/cache/a"], objects });
-    expect(losses).toEqual(isData ? ["/var/cache"] : []);
+    const losses = await lossesOf({ files: ["/var/iscsi/a"], objects });
+    expect(losses).toEqual(isData ? ["/var/iscsi"] : []);
   });
 
-  test.each(["/var/log/loki", "/var/cache", "/var/lib/vector"])(
+  test.each(["/var/lib/kubelet/plugins/a", "/var/lib/vector"])(
     "a PersistentVolume is data even at the disposable path %s",
     async (path) => {
       const persistentvolumes = [persistentVolume("a", { hostPath: { path: `${path}/` } })];

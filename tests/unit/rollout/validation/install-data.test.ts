@@ -30,6 +30,25 @@ test.each([
   expect(severitiesOf(eraseData, 1)).toEqual([severity]);
 });
 
-test("a first installation over two partitions only gets a warning", () => {
-  expect(severitiesOf(undefined, 0)).toEqual(["warning"]);
+test("a first installation over two partitions needs them listed too", () => {
+  expect(severitiesOf(undefined, 0)).toEqual(["blocker"]);
+  expect(severitiesOf(["videos", "photos"], 0)).toEqual(["warning"]);
+});
+
+test.each([
+  // Other systems use these labels too.
+  [["EFI", "BOOT"], 0, "blocker"],
+  [["EFI", "STATE", "EPHEMERAL"], 0, "blocker"],
+  [["EFI", "STATE", "EPHEMERAL"], 1, undefined],
+  // The installer is at work.
+  [["EFI", "BIOS", "BOOT", "META"], 0, undefined],
+  [["KUBELET"], 1, "blocker"],
+  [["LOG"], 1, "blocker"],
+  [["CRI", "IMAGECACHE"], 0, undefined],
+])("the partitions %j, after %i installations, get: %s", (labels, generation, severity) => {
+  const volumes = labels.map((label, index) => {
+    return { parent: "/dev/sda", device: `/dev/sda${index + 1}`, label, uuid: label };
+  });
+  const node = { hostname: "w1" } as NodeSpec;
+  expect(checkErasedData(node, { ...disks, volumes }, generation)[0]?.severity).toBe(severity);
 });
