@@ -65,8 +65,11 @@ async function createItem(vault: string, title: string, bundle: Bundle): Promise
   const client = await signIn();
   const vaultId = await findVaultId(client, vault);
   const items = await callSdk(() => client.items.list(vaultId));
-  if (items.some((item) => item.title === title))
-    throw new UserError(`op://${vault}/${title} already exists. Choose another name with --item.`);
+  const existing = items.find((item) => isReferredTo(item, title));
+  if (existing)
+    throw new UserError(
+      `op://${vault}/${existing.title} already exists. Choose another name with --item.`,
+    );
 
   const fieldType = "Concealed" as ItemFieldType;
   const fields = bundleValues(bundle).map(([id, value]) => ({ id, title: id, value, fieldType }));
@@ -74,9 +77,13 @@ async function createItem(vault: string, title: string, bundle: Bundle): Promise
   await callSdk(() => client.items.create({ vaultId, title, category, fields }));
 }
 
+/** Whether a part of a reference stands for a vault or an item. References ignore letter case. */
+const isReferredTo = ({ id, title }: { id: string; title: string }, nameOrId: string): boolean =>
+  [id, title].some((each) => each?.toLowerCase() === nameOrId.toLowerCase());
+
 async function findVaultId(client: Client, nameOrId: string): Promise<string> {
   const vaults = await callSdk(() => client.vaults.list());
-  const [vault, ...others] = vaults.filter(({ id, title }) => [id, title].includes(nameOrId));
+  const [vault, ...others] = vaults.filter((each) => isReferredTo(each, nameOrId));
   if (!vault) throw new UserError(`This account has no access to a vault named ${nameOrId}.`);
   if (others.length > 0) throw new UserError(`Several vaults are named ${nameOrId}. Use the ID.`);
   return vault.id;

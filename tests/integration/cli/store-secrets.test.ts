@@ -33,6 +33,14 @@ test("new secrets can be read back by op:// reference, and are never overwritten
   expect(newItems()).toHaveLength(1);
 });
 
+test("a vault and an item are found in any letter case, as references find them", async () => {
+  const file = join(cliProject().root, "new.yaml");
+  await expect(storeSecrets(file, { ...target, vault: "Home", item: "Router" })).rejects.toThrow(
+    "op://Home/router already exists",
+  );
+  expect(newItems()).toEqual([]);
+});
+
 test("--from decrypts talhelper's SOPS file before storing it in 1Password", async () => {
   const bundle = await generateSecrets("v1.6");
   const token = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]";
