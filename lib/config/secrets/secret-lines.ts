@@ -8,14 +8,25 @@ import { seemsToContainSecret } from "./detection.ts";
 
 const secretWord = "(?:pass(?:word|wd|phrase)?|pwd?|psk|secret|token|credential|key|auth)s?";
 
-const secretLines = [
-  // A setting, an argument or an XML element that is named like a secret.
-  new RegExp(`${secretWord}["']?[\\s:=>]+(?![\\s:=>]|["']?(?:true|false)\\b)`, "i"),
+/** Matches a URL with a login, a query, or a UUID or a token in its path, as a webhook has. */
+export const secretUrl =
+  /:\/\/[^/\s]*@|:\/\/\S*([?&]\w+=|[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-|\/(?=\w*\d)(?=\w*[a-z])(?=\w*[A-Z])\w{16})/;
+
+/** What looks like a secret, whatever its name is. */
+export const secretForms = [
   // Generated text: base64 or a token, and hexadecimal digits other than an image's digest.
   /(?<![\w+/])(?=[\w+/]*\d)(?=[\w+/]*[a-z])(?=[\w+/]*[A-Z])[\w+/]{16}/,
   /(?<![\da-f]|sha256:)[\da-f]{32}/i,
-  // A login in a URL, and in the upsmon.conf of the extension nut-client.
-  /:\/\/[^/\s]*@|[?&]\w+=|^MONITOR\s/,
+  secretUrl,
+  // A login in the upsmon.conf of the extension nut-client.
+  /^\s*MONITOR\s/,
+];
+
+const secretLines = [
+  // A setting, an argument or an XML element that is named like a secret.
+  new RegExp(`${secretWord}["']?[\\s:=>]+(?![\\s:=>]|["']?(?:true|false)\\b)`, "i"),
+  /[?&]\w+=/,
+  ...secretForms,
 ];
 
 /** The lines without a space that are a file's structure. Any other may be a password. */

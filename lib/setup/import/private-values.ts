@@ -16,6 +16,7 @@ import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong, listOldInputs } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { withoutExpressions } from "./talconfig.ts";
+import { readPrivateVariables } from "./variables.ts";
 
 /** A file whose values cannot be read in git. */
 export interface PrivateFile {
@@ -39,9 +40,9 @@ const mayBePatch = (text: string) =>
   resemblesPatch(text) || (/^apiVersion: ENC\[/m.test(text) && !/^metadata:/m.test(text));
 
 /**
- * Reads the SOPS files among the files in which the import looks for patches, and those old
- * files that git does not have. The cluster's own secrets are left out, because the import
- * recognizes those anyway.
+ * Reads the SOPS files among the files in which the import looks for patches, those old files that
+ * git does not have, and the variables that the old files use. The cluster's own secrets are left
+ * out, because the import recognizes those anyway.
  *
  * @param files - The result of `listReusableFiles`.
  * @param further - The absolute paths of further SOPS files.
@@ -95,6 +96,8 @@ export async function readPrivateFiles(
       failures.push(`  ${relative(".", path)}: ${error.message.split(/(?<=\.) /)[0]}`);
     }
   }
+  const values = readPrivateVariables(root, files, oldFiles);
+  if (values.length > 0) read.push({ type: "ignored", path: root, values, plaintexts: [] });
   if (failures.length === 0) return read;
   throw new UserError(
     [

@@ -15,6 +15,8 @@ import {
   type SecretsByReference,
   takesEmbeddedReferences,
 } from "../../config/secrets/references.ts";
+import { hasWordsFrom, type TextTest } from "../../config/secrets/repository-texts.ts";
+import { findSecretLines, secretForms, secretUrl } from "../../config/secrets/secret-lines.ts";
 import { factAbout, type KeyPath, pathsOf } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
@@ -39,6 +41,9 @@ const isParsedIpv6 = (value: string, keys: KeyPath) =>
 
 /** Captures the value of `NAME=value`, unless it is a switch such as `1`, `off` or `true`. */
 const variableValue = /^[A-Z][A-Z\d_]*=(?!true$|false$)(.{4,})$/;
+
+/** Captures the name of an environment variable or an HTTP header in a field's path. */
+const namedValue = /\b(?:env|variables|\w*[hH]eaders)\.(.+)$/;
 
 const withoutLayout = (text: string) => text.trim().replace(/\s+/g, " ");
 
@@ -74,19 +79,23 @@ export class SecretExtractor {
   readonly #vault: string;
   readonly #known: readonly string[];
   readonly #placeholders: ReadonlyMap<string, string>;
+  readonly #isInGit: TextTest;
 
   /**
    * @param known - Values that are secret wherever they appear.
    * @param placeholders - The bundle's values. One becomes a reference where its placeholder would
    *   be refused.
    * @param in1Password - Values that already have a reference.
+   * @param readable - The texts of the files that git does not ignore.
    */
   constructor(
     vault: string,
     known: readonly string[],
     placeholders: ReadonlyMap<string, string>,
     in1Password: SecretsByReference = new Map(),
+    readable: readonly string[] = [],
   ) {
+    this.#isInGit = hasWordsFrom(() => readable.join("\n"));
     this.values = new Map(in1Password);
     this.#in1Password = in1Password;
     this.#placeholders = placeholders;
@@ -131,14 +140,14 @@ export class SecretExtractor {
   /** Replaces as little of a secret text as its field allows. */
   #hide(text: string, path: string, field: string): string {
     return (
-      (takesEmbeddedReferences(field) && this.#embedReferences(text)) ||
+      (takesEmbeddedReferences(field) && this.#embedReferences(text, field)) ||
       (pathsOf("inlineManifests").includes(field) && this.#splitManifest(text, path)) ||
       this.#referenceFor(text, path)
     );
   }
 
   /** Replaces a text's values from 1Password. Undefined if the rest would still hold a secret. */
-  #embedReferences(text: string): string | undefined {
+  #embedReferences(text: string, field: string): string | undefined {
     if (this.#known.includes(text) || text.includes("op://")) return undefined;
     const embedded = [...this.#in1Password]
       .filter(([, value]) => this.#isEmbeddable(value))
@@ -150,6 +159,7 @@ export class SecretExtractor {
     const rest = replaceEmbeddedReferences(embedded, () => " ");
     const hasSecret =
       hasPlainSecret(embedded) ||
+      this.#hasSuspectLine(embedded.replace(/^.*\{\{ op:.*$/gm, ""), field) ||
       this.#hasKnownSecret(rest) ||
       // A secret may be too short to search for, or may have had the replaced value as a part.
       this.#known.some((secret) => text.includes(secret) && !this.#isEmbeddable(secret));
@@ -167,7 +177,27 @@ export class SecretExtractor {
     if (isNodeIdentity(keys, value)) return false;
     if (portOrAddress.test(value) || isParsedIpv6(value, keys))
       return anywhere.takesAnyText.test(path) && this.#hasKnownSecret(value);
-    return seemsToContainSecret(value) || this.#hasKnownSecret(value);
+    return (
+      seemsToContainSecret(value) ||
+      this.#hasKnownSecret(value) ||
+      this.#hasSuspectLine(value, keys.join("."))
+    );
+  }
+
+  /** Whether a text has a line that a plan would hide, and that git does not have yet. */
+  #hasSuspectLine(text: string, field: string): boolean {
+    if (pathsOf("inlineManifests").includes(field)) return this.#hasSecretForm(text);
+    const name = namedValue.exec(field)?.[1];
+    if (!name && !takesEmbeddedReferences(field))
+      return secretUrl.test(text) && !this.#isInGit(text);
+    const lines = text.split("\n");
+    const suspects = [...findSecretLines(name ? `${name}=${text}` : text)];
+    return suspects.some((index) => !this.#isInGit(lines[index] ?? ""));
+  }
+
+  /** A manifest has many harmless fields named `key` or `secret`, so only a value's form counts. */
+  #hasSecretForm(text: string): boolean {
+    return text.split("\n").some((line) => matchesAny(secretForms, line) && !this.#isInGit(line));
   }
 
   #hasKnownSecret(text: string): boolean {
@@ -179,7 +209,9 @@ export class SecretExtractor {
     if (this.#known.includes(text)) return undefined;
     const copyable = copyableValuesOf(findSecretSpans(text, () => false) ?? []);
     const hasSecret = (part: string) =>
-      this.#hasKnownSecret(part) || copyable.some((value) => part.includes(value));
+      this.#hasKnownSecret(part) ||
+      this.#hasSecretForm(part) ||
+      copyable.some((value) => part.includes(value));
     const values = findSecretSpans(text, hasSecret);
     if (!values || text.includes("op://")) return undefined;
     const spans = [...values, ...findSecretComments(text, values)].sort(

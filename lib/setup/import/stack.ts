@@ -81,7 +81,9 @@ export async function importStack(
   const hidden = secrets.filter((secret) => !inStackFile.has(secret));
   // A value from 1Password keeps its reference, and so needs no copy.
   const in1Password = new Map([...(options.plaintexts ?? [])].filter(([key]) => !isEncrypted(key)));
-  const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle), in1Password);
+  const readable = [...(options.repositoryFiles?.values() ?? [])];
+  const placeholders = secretsByPlaceholder(bundle);
+  const extractor = new SecretExtractor(name, hidden, placeholders, in1Password, readable);
   const { patches, reused, inPlace, groups, differences, problems } = await findPatches({
     cluster,
     source,

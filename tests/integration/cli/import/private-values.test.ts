@@ -145,6 +145,17 @@ describe(`with ${sopsName}`, () => {
     expect((await validateClone(owner)).stdout).toContain(`${file} is missing`);
   });
 
+  test("the values that talconfig.yaml takes from an ignored .env stay out of git", async () => {
+    const { stdout, stderr, committed } = await repositoryWith({
+      ".gitignore": "c1.yaml\n.env\n",
+      "talconfig.yaml": "additionalMachineCertSans: [$HOME_IP, public.example]",
+      ".env": "HOME_IP=203.0.113.77\n",
+    }).runImport();
+    expect(stdout, stderr).toContain("0 differences");
+    expect(committed).toContain("public.example");
+    expect(committed).not.toContain("203.0.113.77");
+  });
+
   test("the import lists a value that it cannot hide, and a file that git would miss", async () => {
     const { stdout } = await repositoryWith({
       ".gitignore": "c1.yaml\n*-secrets.*\n",

@@ -1,0 +1,64 @@
+/** Finds the values that talhelper has taken from the environment, and that git does not have. */
+import { globSync, statSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
+import { parseEnv } from "node:util";
+import { mainFiles } from "../../config/previous-tools.ts";
+import { isPrivateFile } from "../../config/secrets/plaintext-files.ts";
+import { isReference } from "../../config/secrets/references.ts";
+import { hasWordsFrom } from "../../config/secrets/repository-texts.ts";
+import { findGitRoot } from "../../util/git.ts";
+import { readExternalFile } from "../../util/reader.ts";
+import { isAmong } from "./old-files.ts";
+import { withoutComments } from "./talconfig.ts";
+
+/** The files from which a shell, direnv, mise or a task runner sets variables. */
+const variableFiles = [".env", ".env.*", "*.env", ".envrc", ".envrc.*", "{.,}mise*.toml"];
+
+/** Captures the name in `${NAME}`, `$NAME`, and in a template's `.Env.NAME` or `env "NAME"`. */
+const variableUse = /(?:(?<!\$)\$\{?|\b(?:ENV|[Ee]nv)[.( ]+["']?)([A-Za-z_]\w*)/g;
+
+/**
+ * Lists the private values of the variables that the old files use. They come from the files that
+ * git ignores in and above the old files' folders, and from this process's environment.
+ *
+ * @param files - The result of `listReusableFiles`.
+ */
+export function readPrivateVariables(
+  root: string,
+  files: ReadonlyMap<string, string>,
+  oldFiles: readonly string[],
+): string[] {
+  const mains = oldFiles.filter((path) => mainFiles.includes(basename(path)));
+  const texts = [
+    ...mains.map((path) => readExternalFile(resolve(root, path)).toString()),
+    ...[...files].filter(([path]) => isAmong(oldFiles, path)).map(([, text]) => text),
+  ];
+  const names = texts
+    .flatMap((text) => [...withoutComments(text).matchAll(variableUse)])
+    .map(([, name = ""]) => name);
+  if (names.length === 0) return [];
+
+  const folders = [root, ...mains.map((path) => dirname(resolve(root, path)))];
+  const found = [...new Set(folders.flatMap(withParents))]
+    .flatMap((cwd) => globSync(variableFiles, { cwd }).map((name) => resolve(cwd, name)))
+    .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
+    .map((path) => ({
+      text: readExternalFile(path)
+        .toString()
+        .replace(/^\uFEFF/, ""),
+      isPrivate: isPrivateFile(root, path),
+    }));
+  const readable = found.filter(({ isPrivate }) => !isPrivate).map(({ text }) => text);
+  const isInGit = hasWordsFrom(() => [...readable, ...files.values()].join("\n"));
+  const sources = found.filter(({ isPrivate }) => isPrivate).map(({ text }) => parseEnv(text));
+  const values = [...sources, process.env]
+    .flatMap((variables) => names.flatMap((name) => variables[name] ?? []))
+    .filter((value): boolean => !isReference(value))
+    // One variable may hold a list.
+    .flatMap((value) => [value, ...value.split(/\s*[,[\]"']+\s*/)]);
+  return [...new Set(values)].filter((value) => !isInGit(value));
+}
+
+/** Returns a folder, and those above it in its repository. */
+const withParents = (folder: string): string[] =>
+  folder === findGitRoot(folder) ? [folder] : [folder, ...withParents(dirname(folder))];
