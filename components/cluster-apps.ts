@@ -22,7 +22,8 @@ import { Step } from "./step.ts";
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs extends Pick<HelmReleaseArgs, "rollout" | "tracker"> {
   /** The declared apps, with their secrets filled in. */
-  readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
+  readonly stack: ChartSettings &
+    Pick<OpenedStack, "namespaces" | "manifests" | "releases" | "repository">;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
   /** The state of Flux. Undefined if there is no Kubernetes API yet. */
@@ -124,6 +125,7 @@ export class ClusterApps extends pulumi.ComponentResource {
       {
         release,
         charts: stack,
+        repository: stack.repository,
         access,
         observed,
         corrections: this.#correctionsOf([key]),
@@ -152,7 +154,7 @@ export class ClusterApps extends pulumi.ComponentResource {
   ): pulumi.Resource[] {
     const { kubeconfig } = this.#args.access;
     const resources = manageObjects(
-      { objects, wait, kubeconfig },
+      { objects, wait, kubeconfig, repository: this.#args.stack.repository },
       { parent: this, dependsOn: after },
     );
     this.#writers.push(...resources);

@@ -2,6 +2,7 @@ import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
 import * as pulumi from "@pulumi/pulumi";
 import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/charts.ts";
 import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
+import type { RepositoryTexts } from "../lib/config/secrets/repository-texts.ts";
 import { connectApps } from "../lib/releases/connect.ts";
 import { describeUndeclared, type ObservedRelease } from "../lib/releases/observe.ts";
 import { assertUpgradePasses } from "../lib/releases/plan.ts";
@@ -11,6 +12,7 @@ import { failureOf } from "../lib/rollout/model/events.ts";
 import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
 import { releaseStepNameOf } from "../lib/rollout/plan/steps.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
+import { markPrivateTexts } from "./private-texts.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { log, throwForPulumi } from "./program/log.ts";
 import type { ReleaseTracker } from "./program/releases.ts";
@@ -26,6 +28,8 @@ export interface HelmReleaseArgs {
   readonly release: DeclaredRelease;
   /** Where charts come from and where they are kept. */
   readonly charts: ChartSettings;
+  /** What git has of the user's files. Any other value is encrypted. */
+  readonly repository?: RepositoryTexts;
   /** How to reach the cluster without the Kubernetes provider. */
   readonly access: AppAccess;
   /** The release's state in the cluster. Undefined if it could not be read. */
@@ -85,7 +89,8 @@ export class HelmRelease extends pulumi.ComponentResource {
   #manage(resourceName: string, args: HelmReleaseArgs): Release {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
-    const { namespace, name, version, values, timeout = 0 } = release;
+    const { namespace, name, version, timeout = 0 } = release;
+    const values = markPrivateTexts(release.values, args.repository);
     const { importable, undeclared, replaces, hasStaleValues } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {

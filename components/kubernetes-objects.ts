@@ -1,9 +1,11 @@
 import * as pulumi from "@pulumi/pulumi";
 import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
+import type { RepositoryTexts } from "../lib/config/secrets/repository-texts.ts";
 import { appFieldManager } from "../lib/releases/api.ts";
 import { connectApps } from "../lib/releases/connect.ts";
 import { keepUndeclaredFields } from "../lib/releases/field-managers.ts";
 import { isCrd } from "../lib/releases/objects.ts";
+import { markPrivateTexts } from "./private-texts.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { throwForPulumi } from "./program/log.ts";
 
@@ -14,6 +16,8 @@ interface ObjectsArgs {
   /** Whether to wait until they are ready, which requires the CNI. */
   readonly wait: boolean;
   readonly kubeconfig: pulumi.Input<string>;
+  /** What git has of the user's files. Any other data of a ConfigMap is encrypted. */
+  readonly repository?: RepositoryTexts;
 }
 
 /**
@@ -24,19 +28,20 @@ interface ObjectsArgs {
  * columns.
  */
 export function manageObjects(
-  { objects, wait, kubeconfig }: ObjectsArgs,
+  { objects, wait, kubeconfig, repository }: ObjectsArgs,
   { parent, dependsOn }: { parent: pulumi.Resource; dependsOn: readonly pulumi.Resource[] },
 ): pulumi.Resource[] {
+  const access = { kubeconfig, repository };
   const definitions = objects
     .filter(isCrd)
     .map(
       (object) =>
-        new ApiObject(annotate(object, true), kubeconfig, { parent, dependsOn: [...dependsOn] }),
+        new ApiObject(annotate(object, true), access, { parent, dependsOn: [...dependsOn] }),
     );
   const options = { parent, dependsOn: [...dependsOn, ...definitions] };
   const others = objects
     .filter((object) => !isCrd(object))
-    .map((object) => new ApiObject(annotate(object, wait), kubeconfig, options));
+    .map((object) => new ApiObject(annotate(object, wait), access, options));
   return [...definitions, ...others];
 }
 
@@ -84,15 +89,16 @@ function secretOutputsOf(object: KubernetesObject): string[] {
 class ApiObject extends pulumi.CustomResource {
   constructor(
     object: KubernetesObject,
-    kubeconfig: pulumi.Input<string>,
+    { kubeconfig, repository }: Pick<ObjectsArgs, "kubeconfig" | "repository">,
     options: pulumi.CustomResourceOptions,
   ) {
     const group = object.apiVersion.includes("/") ? object.apiVersion : `core/${object.apiVersion}`;
     const secret = object.kind === "Secret" ? ["data", "stringData"] : [];
-    const inputs = Object.entries(object).map(([key, value]) => [
-      key,
-      secret.includes(key) ? pulumi.secret(value) : value,
-    ]);
+    const inputs = Object.entries(object).map(([key, value]) => {
+      if (secret.includes(key)) return [key, pulumi.secret(value)];
+      const isData = key === "data" || key === "binaryData";
+      return [key, isData ? markPrivateTexts(value, repository) : value];
+    });
     const name = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
     super(`kubernetes:${group}:${object.kind}`, name, Object.fromEntries(inputs), {
       ...options,

@@ -40,7 +40,7 @@ import {
   checkRemovedSettings,
   versionWarnings,
 } from "./machines/removed-settings.ts";
-import { fillConfig, renderNodes } from "./machines/render.ts";
+import { fillConfig, renderDefaults, renderNodes } from "./machines/render.ts";
 import { type DeclaredSchematic, installerImage, readSchematics } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { schematicVariableWarnings, variableWarnings } from "./previous-tools.ts";
@@ -56,6 +56,7 @@ import {
 } from "./secrets/bundle.ts";
 import { findPrivateFiles } from "./secrets/plaintext-files.ts";
 import { referencesInPatch, type SecretsByReference } from "./secrets/references.ts";
+import { type RepositoryTexts, repositoryTextsOf } from "./secrets/repository-texts.ts";
 import { plainSecretsIn, privateSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
 /** A node's entry, with its schematic and patches loaded. */
@@ -80,6 +81,8 @@ export interface OpenedStack extends Stack {
   secretConfigs: ReadonlyMap<string, string>;
   /** What the user's files spell out of those configs, by hostname. A node may be absent. */
   literals?: ReadonlyMap<string, Literals>;
+  /** What git has of the user's files. */
+  repository?: RepositoryTexts;
   /** The secrets in the machine configs, for the output filters of other processes. */
   secretValues: readonly string[];
 }
@@ -244,7 +247,8 @@ export async function openStack(
   const inPatches = searchPatches(patches, referencesInPatch);
   const names = stack.nodes.flatMap(({ hostname, address }) => [hostname, address]);
   registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
-  const [{ bundle, values }, extensions] = await Promise.all([
+  const [generated, { bundle, values }, extensions] = await Promise.all([
+    generatedTextOf(stack),
     openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
     charts ? checkSchematics(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
@@ -259,6 +263,7 @@ export async function openStack(
     bundle,
     secretConfigs,
     literals: findLiterals(root, stack, secretConfigs),
+    repository: repositoryTextsOf(root, generated),
     secretValues: [...new Set(secrets)].filter(containsSecret),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
@@ -285,6 +290,13 @@ function assertBundleNotInApps({ releases, manifests, namespaces }: Apps, bundle
     .filter(([, content]) => quotesAny(JSON.stringify(content), secrets))
     .map(([path]) => ({ path, detail }));
   throw new ConfigError(withCheckName("secret-in-apps", "apps"), problems);
+}
+
+/** Returns Talos's defaults, and the patches that phoebe derives from the stack file. */
+async function generatedTextOf(stack: Stack): Promise<string> {
+  const defaults = await renderDefaults({ ...stack, role: "controlplane" });
+  const derived = stack.nodes.flatMap(({ role, patches }) => [role, patches[0]?.text]);
+  return [JSON.stringify([...defaults.values()]), ...derived].join("\n");
 }
 
 /** Returns the machine configs with their secrets, by hostname. */

@@ -130,5 +130,6 @@ async function planChangedReleases(
     hasEarlierWork:
       upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
     mayReadCluster: mode === "up" || !areFilesUntrusted(),
+    repository: stack.repository,
   });
 }

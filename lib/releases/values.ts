@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { fieldAt } from "../config/apps/documents.ts";
 import { aboutRelease, refusal } from "../rollout/model/finding.ts";
-import { maxHarmlessNumber } from "../rollout/model/show-changes.ts";
+import { maxHarmlessNumber } from "../rollout/model/public-texts.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
 import { sortKeys } from "../util/values.ts";

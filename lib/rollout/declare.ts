@@ -63,6 +63,7 @@ export function declare(stack: OpenedStack): Declared {
     findPatch: (hostname, value) =>
       patchesOf(hostname).find(({ text }) => text.includes(value))?.file,
     findFormCause: (hostname, setting) => findFormCause(patchesOf(hostname), setting),
+    repository: stack.repository,
     isoUrls: Object.fromEntries(
       stack.nodes.map((node) => [node.hostname, isoUrl({ ...stack, ...node })]),
     ),

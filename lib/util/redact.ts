@@ -131,14 +131,21 @@ export function truncate(text: string, maxLength: number): string {
   return filtered.length > maxLength ? `${filtered.slice(0, maxLength - 1)}…` : filtered;
 }
 
+/** These are set for a saved plan, and in a job of phoebe, GitHub, Forgejo, GitLab or Woodpecker. */
+const publishingVariables = [
+  ...["PHOEBE_SAVE_PLAN", "PHOEBE_SAVE_ENDING"],
+  ...["GITHUB_RUN_ID", "CI_JOB_ID", "CI_PIPELINE_NUMBER"],
+];
+
+/** Whether this run's output is saved for others to read, as in a job's log or a comment. */
+export const isPublished = (): boolean => publishingVariables.some((name) => process.env[name]);
+
 /**
- * Returns what an app has printed, unless this run's output is saved for others to read, as for a pull
- * request's comment. Such a text may hold the app's secrets, which the filter does not know.
+ * Returns what an app has printed, unless this run's output is published. Such a text may hold the
+ * app's secrets, which the filter does not know.
  */
-export function quoteAppOutput(text: string): string {
-  const isPublished = process.env.PHOEBE_SAVE_ENDING || process.env.PHOEBE_SAVE_PLAN;
-  return isPublished ? "see kubectl describe pod" : text;
-}
+export const quoteAppOutput = (text: string): string =>
+  isPublished() ? "see kubectl describe pod" : text;
 
 /** Replaces values that are not registered, because they are only suspected to be secret. */
 export function redactSuspects(text: string, suspects: readonly string[]): string {

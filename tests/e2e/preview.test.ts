@@ -74,7 +74,7 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
   });
 
   await lab.writeCredentials();
-  await showOldValues(lab);
+  await showOldValues(lab, patches);
   await readUnreadableData(lab, "plan-w1");
   await makeBadEdits(lab);
 });

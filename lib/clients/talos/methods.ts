@@ -19,6 +19,7 @@ import type { EtcdMember, EtcdStatus, FileEntry, Service } from "./api.ts";
 import { maxAnswerBytes } from "./connection.ts";
 import { required } from "./errors.ts";
 import { type CallOptions, Channel } from "./grpc.ts";
+import { quoteEvent } from "./logs.ts";
 import {
   parseSpec,
   type Resource,
@@ -98,7 +99,7 @@ export class TalosMethods {
         failing,
         // The age is negative if the node's clock is ahead.
         ...(failing && age !== undefined && age >= 0 && { failingSeconds: age }),
-        lastEvent,
+        lastEvent: lastEvent && quoteEvent(name, lastEvent),
       };
     });
   }

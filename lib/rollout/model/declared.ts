@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { defaultSeconds } from "../../config/defaults.ts";
 import { healthCheckSchema } from "../../config/health-checks.ts";
+import type { RepositoryTexts } from "../../config/secrets/repository-texts.ts";
 import type { TwoFormSetting } from "../../machine-config/forms.ts";
 import { metadataIn, type NodeMetadata } from "../../machine-config/node-metadata.ts";
 
@@ -116,6 +117,8 @@ export interface Declared {
     hostname: string,
     setting: TwoFormSetting,
   ) => { readonly file: string; readonly path: string } | undefined;
+  /** What git has of the user's files, and so a plan may show. */
+  readonly repository?: RepositoryTexts;
   /** The URL of each node's ISO, by hostname, for messages. */
   readonly isoUrls?: Readonly<Record<string, string>>;
 }

@@ -1,13 +1,13 @@
 /**
- * Formats config changes for display, hiding the secrets that the output filter does not know. A
- * config that is read from a node may hold secrets that the stack has never seen, so its values are
- * hidden unless the user's files had them, or they are known to be harmless. A patch may hold a
- * literal password, which is recognized by its path or its form.
+ * Formats the changes of machine configs and Helm values for display. `public-texts.ts` says which
+ * texts are public. A machine config can also hold secrets that the output filter does not know, so
+ * its literals (`Literals`) tell which of its texts the user's files had in that place.
  */
 
 import { withoutExcerpts } from "../../clients/talos/errors.ts";
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { fileField } from "../../config/secrets/references.ts";
+import type { RepositoryTexts } from "../../config/secrets/repository-texts.ts";
 import { findSecretLines } from "../../config/secrets/secret-lines.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { changesAcrossForms } from "../../machine-config/form-changes.ts";
@@ -18,38 +18,27 @@ import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.t
 import { anywhere } from "../../machine-config/settings.ts";
 import type { Difference } from "../../util/diff.ts";
 import { oneLine } from "../../util/lines.ts";
-import { containsSecret, redact, redacted, redactSuspects } from "../../util/redact.ts";
+import {
+  containsSecret,
+  isPublished,
+  redact,
+  redacted,
+  redactSuspects,
+} from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
 import type { Declared } from "./declared.ts";
 import type { Action, ShownChange } from "./plan.ts";
-
-/** Combines patterns into one that matches if any of them does. */
-const anyOf = (patterns: readonly RegExp[], flags = "") =>
-  new RegExp(patterns.map(({ source }) => source).join("|"), flags);
-
-/** Config paths that suggest a secret value. */
-const secretPath = anyOf(
-  [
-    /pass(word|phrase)|secret|token|credential|key$|\bauth\b|headers\./,
-    /\b(contents?|manifest)$|\b(env|environment|variables)\b|\bpin$/,
-  ],
-  "i",
-);
-
-/** Values that look secret: multi-line text, base64, and URLs or arguments with credentials. */
-const secretText =
-  /\n|[\w+/]{40,}=(?!true|false)|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
-
-const looksSecret = (text: string, path: string) => secretPath.test(path) || secretText.test(text);
-
-/** Values that are safe to show: booleans, small quantities, and private IP addresses. */
-const harmlessText = anyOf([
-  /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?))$/,
-  /^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?$/,
-]);
-
-/** A shorter text may be a part of a secret, or of a message, by mere chance. */
-const minSecretLength = 6;
+import {
+  hasPublicOrigin,
+  isPublicName,
+  isPublicValue,
+  isSecretPath,
+  looksSecret,
+  maxHarmlessNumber,
+  mayBeSecret,
+  minSecretLength,
+  type Side,
+} from "./public-texts.ts";
 
 /** A longer text stays hidden, because the memory for a diff grows with the square of its lines. */
 const maxShownLines = 500;
@@ -57,27 +46,31 @@ const maxShownLines = 500;
 /** Stands for a hidden text that the old value lacks. */
 const newSecret = "(redacted, new)";
 
-/**
- * Describes an edit for a plan: first the settings that change their form, and then the values.
- *
- * @param literals - What the user's files spelled out in the last run, and what they spell out now.
- */
-export function showEdit(
-  active: string,
-  target: string,
-  literals: { readonly before?: Literals; readonly after?: Literals } = {},
-): ShownChange[] {
+/** What is known about where the texts of an old and a new config come from. */
+export interface Origins<Texts = Literals> {
+  /** What the user's files spelled out in the last run. */
+  readonly before?: Texts;
+  /** What they spell out now. Absent if the node uses a patch that git ignores. */
+  readonly after?: Texts;
+  /** Only a caller that prints no value may leave it out. */
+  readonly repository?: RepositoryTexts;
+  /** Set without Pulumi's state. Any old text may then be the value of a former reference. */
+  readonly lacksRecord?: boolean;
+}
+
+const unchecked: RepositoryTexts = { isCommitted: () => true, isInWorkingTree: () => true };
+
+/** Describes an edit for a plan: first the settings that change their form, and then the values. */
+export function showEdit(active: string, target: string, origins: Origins = {}): ShownChange[] {
   const { formChanges, changes } = changesAcrossForms(active, target);
   const shownForms = formChanges.map(({ setting, from, to }) => {
     const path = pathOf(setting, to);
     const effect = effectOf({ path: splitPath(path), before: undefined, after: undefined });
     return { path, effect, newForm: { setting, oldPath: pathOf(setting, from) } };
   });
-  const known = {
-    before: knownTextsIn(active, literals.before),
-    after: knownTextsIn(target, literals.after),
-  };
-  return [...shownForms, ...showChanges(changes, known)];
+  const before = knownTextsIn(active, origins.before);
+  const after = knownTextsIn(target, origins.after);
+  return [...shownForms, ...showChanges(changes, { ...origins, before, after })];
 }
 
 /** For each setting that changes its form in an action, adds the patch that causes the change. */
@@ -91,19 +84,20 @@ export function withFormCauses(action: Action, { findFormCause }: Declared): Act
   return { ...action, changes };
 }
 
-/** The texts of the old and the new config whose origin is known. */
-interface Known {
-  readonly before: KnownTexts;
-  readonly after: KnownTexts;
-}
+type Known = Required<Origins<KnownTexts>>;
 
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
 export function showChanges(
   changes: readonly SettingChange[],
-  known: Known = { before: new Map(), after: new Map() },
+  origins: Origins<KnownTexts> = {},
 ): ShownChange[] {
+  const { before = new Map(), after = new Map(), repository = unchecked } = origins;
+  // A literal is in the working tree, however talosctl has spelled it.
+  const isInWorkingTree = (text: string) => after.size > 0 || repository.isInWorkingTree(text);
+  const lacksRecord = origins.lacksRecord ?? false;
+  const known = { before, after, lacksRecord, repository: { ...repository, isInWorkingTree } };
   return changes.map((change) => ({
-    path: showPath(change),
+    path: showPath(change, repository),
     ...showValues(change, known),
     effect: effectOf(change),
     ...(keepsInstallerSource(change) && { keepsSource: true as const }),
@@ -117,86 +111,107 @@ interface Part {
 }
 
 /** Returns a change's values as JSON. */
-function showValues({ path: keys, before, after }: SettingChange, known: Known) {
-  const path = keys.join(".");
-  const newParts = (text: string, at: string) => splitNewText(text, at, known.after.get(text));
-  const oldParts = oldTextSplitter({ path: keys, before, after }, known);
+function showValues(change: SettingChange, known: Known) {
+  const { before, after } = change;
+  const path = change.path.join(".");
+  const oldParts = oldTextSplitter(change, known);
 
   // Mark new secrets in a list or among a text's lines. Otherwise a replaced secret would look like
   // an unchanged line.
-  const formerParts = new Set(partsIn(before, path, oldParts).map(({ text }) => text));
-  const formerTexts = stringsIn(before);
+  const formerParts = new Set(
+    textsIn(before, path).flatMap(([text, at]) => oldParts(text, at).map((part) => part.text)),
+  );
+  const formerTexts = new Set(stringsIn(before));
   const showNewText = (text: string, at: string) => {
-    const parts = newParts(text, at);
+    const parts = splitNewText(text, at, known);
     const isDiff = before !== undefined && (typeof after === "object" || parts.length > 1);
-    const isNew = (part: string) => !formerTexts.includes(text) && !formerParts.has(part);
+    const isNew = (part: string) => !formerTexts.has(text) && !formerParts.has(part);
     return joinParts(parts, (part) => (isDiff && isNew(part) ? newSecret : redacted));
   };
   const showOldText = (text: string, at: string) => joinParts(oldParts(text, at), () => redacted);
-  return {
-    before: JSON.stringify(mapTexts(before, path, showOldText)),
-    after: JSON.stringify(mapTexts(after, path, showNewText)),
-  };
+  const show = (side: Side, value: unknown, showText: typeof showNewText) =>
+    toJson(value, path, known.repository, (each, at) => {
+      if (typeof each === "string") return showText(each, at);
+      return isPublicValue(each, at, side, known.repository) ? each : redacted;
+    });
+  return { before: show("old", before, showOldText), after: show("new", after, showNewText) };
 }
 
-/**
- * Divides a declared text into what is shown and what is hidden.
- *
- * @param filledLines - Undefined if it is unknown whether the user's files spell the text out.
- */
-function splitNewText(text: string, path: string, filledLines?: readonly number[]): Part[] {
+/** Matches a document's `apiVersion` and `kind`. They are safe: Talos accepts only known values. */
+const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;
+
+/** Divides a declared text into what is shown and what is hidden. */
+function splitNewText(text: string, path: string, { after, repository }: Known): Part[] {
+  if (documentType.test(path)) return [{ text, isShown: true }];
+  const filledLines = after.get(text);
   if (!hasLines(text, path))
-    return [{ text, isShown: !filledLines?.length && canShowValue(text, path) }];
+    return [
+      { text, isShown: !filledLines?.length && isPublicValue(text, path, "new", repository) },
+    ];
   if (!filledLines) return [{ text, isShown: false }];
-  const looksHarmless = harmlessLineTest(text);
-  return splitLines(text, (line, at) => !filledLines.includes(at) && looksHarmless(line, at));
+  const isPublicLine = publicLineTest(text, "new", repository);
+  return splitLines(text, (line, at) => !filledLines.includes(at) && isPublicLine(line, at));
 }
+
+/** A boolean or a small quantity. */
+const quantity = /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?))$/;
+const privateAddress = /^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?$/;
+
+/** Whether an old value may be shown even if it was set by hand, or by a run that has failed. */
+function isPlainValue(text: string, path: string, repository: RepositoryTexts): boolean {
+  if (quantity.test(text) || (privateAddress.test(text) && !isPublished())) return true;
+  const isPlainSetting = factAbout(path.split("."), "public") || anywhere.public.test(path);
+  return isPlainSetting && hasPublicOrigin(text, "old", repository);
+}
+
+const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
 
 /** Returns a function that divides a change's old texts into what is shown and what is hidden. */
 function oldTextSplitter({ path: keys, before, after }: SettingChange, known: Known) {
-  const [oldTexts, newTexts] = [stringsIn(before), stringsIn(after)];
-  const oldLines = new Set(oldTexts.flatMap(linesOf));
-  const editedLines = new Set(newTexts.filter((text) => !oldTexts.includes(text)).flatMap(linesOf));
-  const newParts = (text: string, at: string) => splitNewText(text, at, known.after.get(text));
-  const editedParts = partsIn(after, keys.join("."), (text, at) =>
-    oldTexts.includes(text) ? [] : newParts(text, at),
-  );
+  const { repository, lacksRecord } = known;
+  const [oldTexts, newTexts] = [new Set(stringsIn(before)), new Set(stringsIn(after))];
+  const oldLines = new Set([...oldTexts].flatMap(linesOf));
+  const edited = textsIn(after, keys.join(".")).filter(([text]) => !oldTexts.has(text));
+  const editedLines = new Set(edited.flatMap(([text]) => linesOf(text)));
+  const editedParts = edited.flatMap(([text, at]) => splitNewText(text, at, known));
   const shownLines = new Set(editedParts.flatMap(({ text, isShown }) => (isShown ? text : [])));
+  const shownImages = new Set([...shownLines].map(withoutVersion));
 
   // A value that is replaced by a secret was probably a secret too.
-  const holdsSecret = newTexts.some(containsSecret);
-  const gainsSecret = newTexts.some((text) => {
+  const holdsSecret = [...newTexts].some(containsSecret);
+  const gainsSecret = [...newTexts].some((text) => {
     const filledLines = known.after.get(text);
     const isLiteral = (at: number) => filledLines !== undefined && !filledLines.includes(at);
     const isSecret = (line: string, at: number) => !isLiteral(at) || containsSecret(line);
     return linesOf(text).some((line, at) => !oldLines.has(line) && isSecret(line, at));
   });
 
+  const isShownValue = (text: string, path: string, isLiteral: boolean) => {
+    if (documentType.test(path)) return true;
+    if (mayBeSecret(text, path)) return false;
+    if (shownImages.has(withoutVersion(text))) return true;
+    if (lacksRecord) return false;
+    if (isLiteral && hasPublicOrigin(text, "old", repository)) return true;
+    return !holdsSecret && isPlainValue(text, path, repository);
+  };
+
   return (text: string, path: string): Part[] => {
-    if (newTexts.includes(text)) return newParts(text, path);
+    if (newTexts.has(text)) return splitNewText(text, path, known);
     const filledLines = known.before.get(text);
     const showsLiterals = filledLines !== undefined && !gainsSecret;
     if (!hasLines(text, path)) {
       const isLiteral = showsLiterals && !seemsToContainSecret(text);
-      const isKnownSafe = isLiteral || (!holdsSecret && isPublic(text, path));
-      return [{ text, isShown: !filledLines?.length && isKnownSafe && canShowValue(text, path) }];
+      return [{ text, isShown: !filledLines?.length && isShownValue(text, path, isLiteral) }];
     }
     // A line that the plan prints anyway, as a part of the new text, is shown as unchanged.
-    const looksHarmless = showsLiterals ? harmlessLineTest(text) : () => false;
+    const isPublicLine = showsLiterals ? publicLineTest(text, "old", repository) : () => false;
     return splitLines(
       text,
       (line, at) =>
         !filledLines?.includes(at) &&
-        (shownLines.has(line) || (!editedLines.has(line) && looksHarmless(line, at))),
+        (shownLines.has(line) || (!editedLines.has(line) && isPublicLine(line, at))),
     );
   };
-}
-
-/** Whether a value that is shown as a whole looks harmless. */
-function canShowValue(text: string, path: string): boolean {
-  // The name of an encryption key is no secret, although its path suggests one.
-  const isAtSecretPath = secretPath.test(path) && !isWithin(path.split("."), "encryptionKeyNames");
-  return !isAtSecretPath && !secretText.test(text) && !containsSecret(text);
 }
 
 const linesOf = (text: string) => text.split("\n");
@@ -204,16 +219,17 @@ const linesOf = (text: string) => text.split("\n");
 /** Whether a text is shown line by line: a file, a manifest, or any other text of several lines. */
 const hasLines = (text: string, path: string) =>
   (fileField.test(path) || text.includes("\n")) &&
-  !secretPath.test(path.replace(fileField, "")) &&
+  !isSecretPath(path.replace(fileField, "")) &&
   !factAbout(path.split("."), "secret") &&
   linesOf(text).length <= maxShownLines;
 
-/** Returns a test of whether a line of a text neither is a known secret nor looks like a secret. */
-function harmlessLineTest(text: string) {
+/** Returns a test of whether a line of a text is public. */
+function publicLineTest(text: string, side: Side, repository: RepositoryTexts) {
   const suspects = findSecretLines(text);
   // The filter gets the whole text, because a secret may span several lines.
   const unfiltered = new Set(linesOf(redact(text)));
-  return (line: string, index: number) => !suspects.has(index) && unfiltered.has(line);
+  return (line: string, index: number) =>
+    !suspects.has(index) && unfiltered.has(line) && hasPublicOrigin(line, side, repository);
 }
 
 /** Splits a text into its lines. Hidden lines are joined, so that their number stays hidden too. */
@@ -231,48 +247,38 @@ function splitLines(text: string, isShown: (line: string, index: number) => bool
 const joinParts = (parts: readonly Part[], hide: (text: string) => string) =>
   parts.map(({ text, isShown }) => (isShown ? text : hide(text))).join("\n");
 
-/** Lists the parts of all the texts in a value. */
-function partsIn(value: unknown, path: string, split: (text: string, path: string) => Part[]) {
-  const parts: Part[] = [];
-  mapTexts(value, path, (text, at) => {
-    parts.push(...split(text, at));
-    return text;
-  });
-  return parts;
-}
-
-/** A port is the largest number that values commonly hold. A larger one may be a password. */
-export const maxHarmlessNumber = 65_535;
-
 /**
  * Like `showChanges`, for the values of a Helm release.
  *
  * @param secrets - The contents of the release's Secrets. A value that is a part of one is hidden.
- * @param showsOldValues - Whether the running values were once in the user's files.
+ * @param wasDeclared - Whether the running values were once in the user's files.
  */
 export function showValueChanges(
   changes: readonly Difference[],
   secrets: readonly string[],
-  showsOldValues: boolean,
+  wasDeclared: boolean,
+  repository: RepositoryTexts = unchecked,
 ): ShownChange[] {
   const isInSecret = (text: string) =>
     secrets.some((secret) =>
       text.length >= minSecretLength ? secret.includes(text) : secret === text,
     );
-  const isSafe = (text: string, path: string) =>
-    !looksSecret(text, path) && !containsSecret(text) && !isInSecret(text);
-  const show = (value: unknown, path: string, canShow: typeof isSafe, maxNumber = Infinity) =>
-    JSON.stringify(mask(value, path, canShow), (_, item) =>
-      typeof item === "number" && (item > maxNumber || isInSecret(String(item))) ? redacted : item,
-    );
   return changes.map(({ path: keys, before, after }) => {
-    const path = oneLine(keys.join("."));
-    const canShowOld = (text: string, at: string) =>
-      isSafe(text, at) && (showsOldValues || stringsIn(after).includes(text));
+    const path = keys.join(".");
+    const newTexts = new Set(stringsIn(after));
+    const show = (side: Side) => (value: string | number, at: string) => {
+      const isKept = typeof value === "string" && newTexts.has(value);
+      const isSmall = typeof value === "number" && value <= maxHarmlessNumber;
+      const isShown =
+        (side === "new" || wasDeclared || isKept || isSmall) &&
+        !isInSecret(String(value)) &&
+        isPublicValue(value, at, isKept ? "new" : side, repository);
+      return isShown ? value : redacted;
+    };
     return {
-      path,
-      before: show(before, path, canShowOld, showsOldValues ? Infinity : maxHarmlessNumber),
-      after: show(after, path, isSafe),
+      path: oneLine(keys.map((key) => showKey(key, repository)).join(".")),
+      before: toJson(before, path, repository, show("old")),
+      after: toJson(after, path, repository, show("new")),
       effect: "now",
     };
   });
@@ -282,60 +288,46 @@ export function showValueChanges(
  * Formats a change's path. A removed document's name is left out, because it may be secret like any
  * old value. It is shown, or hidden, with the document's other old values.
  */
-function showPath({ path: [kind, ...keys], name, after }: SettingChange): string {
+function showPath(change: SettingChange, repository: RepositoryTexts): string {
+  const [kind, ...keys] = change.path;
+  const { name, after } = change;
   const isRemoved = keys.length === 0 && after === undefined;
-  const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
-  return oneLine([kind + suffix, ...keys].join("."));
+  const suffix = !name || isRemoved ? "" : `/${isPublicName(name, repository) ? name : redacted}`;
+  return oneLine([kind + suffix, ...keys.map((key) => showKey(key, repository))].join("."));
 }
 
-/**
- * Hides the text values that an action replaces or removes. Any of them may have come from a
- * 1Password or SOPS reference that is no longer declared, and only Pulumi's state records which
- * values did.
- */
-export const hideOldValues = (action: Action): Action =>
-  action.type === "config" ? { ...action, changes: action.changes.map(hideOldValue) } : action;
+/** A key that is one word names a field. Any other key is the user's, such as a registry's host. */
+const showKey = (key: string, repository: RepositoryTexts) =>
+  /^[\w-]*$/.test(key) || isPublicName(key, repository) ? key : redacted;
 
-/** Matches a document's `apiVersion` and `kind`. They are safe: Talos accepts only known values. */
-const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;
-
-/** Keeps only the old texts whose lines the new value has too, apart from an image's version. */
-function hideOldValue(change: ShownChange): ShownChange {
-  if (change.before === undefined) return change;
-  const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
-  const declared = stringsIn(JSON.parse(change.after ?? "null")).flatMap(linesOf);
-  const safeLines = new Set([redacted, ...declared.map(withoutVersion)]);
-  const isSafe = (text: string, path: string) =>
-    documentType.test(path) || linesOf(text).every((line) => safeLines.has(withoutVersion(line)));
-  const before = mask(JSON.parse(change.before), change.path, isSafe);
-  return { ...change, before: JSON.stringify(before) };
-}
-
-const isPublic = (text: string, path: string) =>
-  harmlessText.test(text) || factAbout(path.split("."), "public") || anywhere.public.test(path);
-
-/**
- * Copies a value, with `show(text)` in place of each string that is not empty. A number is redacted
- * if its path suggests a secret.
- */
-function mapTexts(
+/** Returns a value as JSON, with `show` applied to each number and each text that is not empty. */
+function toJson(
   value: unknown,
   path: string,
-  show: (text: string, path: string) => string,
-): unknown {
-  if (Array.isArray(value)) return value.map((item) => mapTexts(item, path, show));
-  if (isMapping(value)) {
-    return Object.fromEntries(
-      Object.entries(value).map(([key, item]) => [key, mapTexts(item, `${path}.${key}`, show)]),
-    );
-  }
-  if (typeof value === "string") return value && show(value, path);
-  return typeof value === "number" && secretPath.test(path) ? redacted : value;
+  repository: RepositoryTexts,
+  show: (value: string | number, path: string) => string | number,
+): string | undefined {
+  const copy = (each: unknown, at: string): unknown => {
+    if (Array.isArray(each)) return each.map((item) => copy(item, at));
+    if (isMapping(each)) {
+      const entries = Object.entries(each);
+      return Object.fromEntries(
+        entries.map(([key, item]) => [showKey(key, repository), copy(item, `${at}.${key}`)]),
+      );
+    }
+    const isValue = typeof each === "number" || (typeof each === "string" && each !== "");
+    return isValue ? show(each, at) : each;
+  };
+  return JSON.stringify(copy(value, path));
 }
 
-/** Like `mapTexts`, but redacts each string that is not safe. */
-const mask = (value: unknown, path: string, isSafe: (text: string, path: string) => boolean) =>
-  mapTexts(value, path, (text, at) => (isSafe(text, at) ? text : redacted));
+/** Lists the texts in a value that are not empty, with their paths. */
+function textsIn(value: unknown, path: string): [text: string, path: string][] {
+  if (Array.isArray(value)) return value.flatMap((item) => textsIn(item, path));
+  if (isMapping(value))
+    return Object.entries(value).flatMap(([key, item]) => textsIn(item, `${path}.${key}`));
+  return typeof value === "string" && value !== "" ? [[value, path]] : [];
+}
 
 /** Whether an installer image changes only in its last part, which is `<schematic>:<version>`. */
 function keepsInstallerSource(change: SettingChange): boolean {
@@ -350,20 +342,26 @@ function effectOf(change: SettingChange): ShownChange["effect"] {
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
 }
 
+/** Matches the value of `NAME=value`, and a word with letters and digits, such as a password. */
+const secretParts = [
+  /(?<=^\w+=).+/gm,
+  /(?<![^\s"'=])(?=[^\s"'=]*\d)(?=[^\s"'=]*[a-z])[^\s"'=]{8,}/gi,
+];
+
 /**
  * Removes possible secrets from an error message of Talos or a component, which may quote these
  * configs.
  */
 export function hideQuotedValues(message: string, configs: readonly string[]): string {
-  const suspectedSecrets: string[] = [];
-  const collect = (text: string, path: string) => {
-    if (looksSecret(text, path)) suspectedSecrets.push(text, ...text.split("\n"));
-    return true;
-  };
-  // `mask` is only used to visit every string.
-  for (const config of configs) mask([...rawDocumentsIn(config).values()], "", collect);
-
-  const trimmed = suspectedSecrets.map((text) => text.trim());
-  const suspects = trimmed.filter(({ length }) => length >= minSecretLength);
+  const suspects = configs
+    .flatMap((config) => textsIn([...rawDocumentsIn(config).values()], ""))
+    .filter(([text, path]) => looksSecret(text, path))
+    .flatMap(([text]) => [
+      text,
+      ...linesOf(text),
+      ...secretParts.flatMap((part) => text.match(part) ?? []),
+    ])
+    .map((text) => text.trim())
+    .filter(({ length }) => length >= minSecretLength);
   return withoutExcerpts(redactSuspects(message, suspects));
 }

@@ -2,6 +2,7 @@
 import { expect } from "vitest";
 import { configDocument } from "../fixtures.ts";
 import { type Lab, step } from "../lab.ts";
+import { git } from "../repository.ts";
 
 /** Rewrites the steps' requests and results in an exported state as version 0.7.0 stored them. */
 function asOlderVersion(state: string): string {
@@ -21,8 +22,10 @@ function asOlderVersion(state: string): string {
 /**
  * Needs a cluster that matches its stack, with the worker plan-w1, `talosContract` v1.14, and
  * patches that git does not ignore.
+ *
+ * @param patches - The real path of the patches' folder.
  */
-export async function showOldValues(lab: Lab): Promise<void> {
+export async function showOldValues(lab: Lab, patches: string): Promise<void> {
   const write = (gate: string, discards: boolean) => {
     const content = [
       '[plugins."io.containerd.cri.v1.images"]',
@@ -39,6 +42,8 @@ export async function showOldValues(lab: Lab): Promise<void> {
   await step("an edited flag and an edited file show their old and new text", async () => {
     write("firstGate", true);
     await lab.upWithoutCheck();
+    await git(patches, "add", ".");
+    await git(patches, "commit", "--quiet", "--message=first");
     write("secondGate", false);
     const preview = await lab.preview();
     expect(preview).toContain('feature-gates: "firstGate=true" → "secondGate=true"');

@@ -103,6 +103,28 @@ test("git add does not change the literals, which are inputs of Pulumi's resourc
   expect((await open(root)).literals).toEqual(literals);
 });
 
+test("a plan shows Talos's defaults and committed texts, and nothing of an ignored patch", async () => {
+  const flag = (name: string) =>
+    stringify({ machine: { kubelet: { extraArgs: { [name]: `${name}-value` } } } });
+  const root = repository({
+    [patch]: flag("committed"),
+    "patches/worker/ignored.yaml": flag("ignored"),
+  });
+  git(root, "add", ".");
+  git(root, "commit", "--quiet", "--message=first");
+  const {
+    secretConfigs,
+    literals,
+    repository: texts,
+  } = await open(root, { talosContract: "v1.13" });
+  const [c1 = "", w1 = ""] = ["c1", "w1"].map((hostname) => secretConfigs.get(hostname));
+  const added = JSON.stringify(showEdit("", w1, { repository: texts }));
+  expect(added).toContain("committed-value");
+  expect(added).not.toContain("ignored-value");
+  const before = literals?.get("c1");
+  expect(showEdit(c1, "", { before, repository: texts })).toEqual(showEdit(c1, "", { before }));
+});
+
 test("a project outside a repository has no literals, but fits the same saved plan", async () => {
   const outside = await open(project({ "talsecret.yaml": stringify(bundle) }));
   expect(outside.literals?.size).toBe(0);

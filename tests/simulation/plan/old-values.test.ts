@@ -212,10 +212,21 @@ describe.each([
   test("if git has come to ignore its patch, from which it is then removed", async () => {
     const sim = await applied(setting("first"));
     sim.stack.node("w1").hasIgnoredPatch = true;
+    sim.stack.history.clear();
     edit(sim);
     const text = await previewText(sim);
     expect(text).toContain("(redacted)");
     expect(text).not.toMatch(/note.*first/);
+  });
+
+  test("if it was applied, and git has never committed it", async () => {
+    const sim = await smallCluster();
+    sim.stack.uncommitted = [setting("draft")];
+    edit(sim, ...sim.stack.uncommitted);
+    expect(await previewText(sim)).toContain("draft");
+    await converge(sim);
+    edit(sim, setting("second"));
+    await expectHidden(sim);
   });
 
   test("if an older version has written the state", async () => {
@@ -232,6 +243,16 @@ test("neither a plan nor a log has the new lines of a node with an ignored patch
   edit(sim, file(secret));
   expect(await previewText(sim)).toContain("contents: (redacted) → (redacted)");
   await converge(sim);
+});
+
+test("neither a plan nor a log has a single value of an ignored patch", async () => {
+  const sim = await applied(flag("first"));
+  sim.stack.node("w1").hasIgnoredPatch = true;
+  edit(sim, flag(`https://ping.example/${secret}`), label(secret));
+  expect(await previewText(sim)).toContain("note: (unset) → (redacted)");
+  await converge(sim);
+  edit(sim);
+  expect(await previewText(sim)).not.toContain(secretMarker);
 });
 
 test("a pull request's comment has the diff in one code block, and no former secret", async () => {

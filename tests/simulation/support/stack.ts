@@ -2,6 +2,10 @@
 
 import type { HealthCheck } from "../../../lib/config/health-checks.ts";
 import type { Pin } from "../../../lib/config/pin.ts";
+import {
+  hasWordsFrom,
+  type RepositoryTexts,
+} from "../../../lib/config/secrets/repository-texts.ts";
 import { literalsOf } from "../../../lib/machine-config/literals.ts";
 import { nodeNameIn } from "../../../lib/machine-config/node-name.ts";
 import type { Role } from "../../../lib/machine-config/parse.ts";
@@ -68,6 +72,11 @@ export class Stack {
   /** The patches of the last successful `pulumi up`, by hostname. */
   applied = new Map<string, readonly Patch[]>();
 
+  /** The patches that git has not committed. Any other counts as committed once it is declared. */
+  uncommitted: Patch[] = [];
+  /** The machine configs that the commits render to. */
+  history = new Set<string>();
+
   node(hostname: string): StackNode {
     const node = this.nodes.find((entry) => entry.hostname === hostname);
     if (!node) throw new Error(`${hostname} is not declared`);
@@ -124,7 +133,22 @@ export class Stack {
         `https://factory.test/${talosVersion}.iso`,
       ]),
     );
-    return { cluster, kubernetesVersion, nodes, isoUrls, maxUnavailableWorkers, ...apps };
+    const shown = { isoUrls, repository: this.#repositoryOf(nodes) };
+    return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, ...shown, ...apps };
+  }
+
+  #repositoryOf(nodes: readonly NodeSpec[]): RepositoryTexts {
+    const renderWithout = (left: readonly Patch[]) =>
+      this.nodes.map((node, index) => {
+        if (!node.hasIgnoredPatch && left.length === 0) return nodes[index]?.machineConfig ?? "";
+        const patches = node.patches.filter(
+          (each) => !node.hasIgnoredPatch && !left.includes(each),
+        );
+        return this.#specOf({ ...node, patches }).machineConfig;
+      });
+    for (const config of renderWithout(this.uncommitted)) this.history.add(config);
+    const isCommitted = hasWordsFrom(() => [...this.history].join("\n"));
+    return { isCommitted, isInWorkingTree: hasWordsFrom(() => renderWithout([]).join("\n")) };
   }
 
   #select(hostnames: readonly string[]): StackNode[] {

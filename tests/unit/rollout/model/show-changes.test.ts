@@ -3,8 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { literalsOf } from "../../../../lib/machine-config/literals.ts";
 import { formatChange } from "../../../../lib/rollout/format/change.ts";
-import type { Action } from "../../../../lib/rollout/model/plan.ts";
-import { hideOldValues, showEdit } from "../../../../lib/rollout/model/show-changes.ts";
+import { showEdit } from "../../../../lib/rollout/model/show-changes.ts";
 import { filterText, registerSecrets } from "../../../../lib/util/redact.ts";
 import { readFixture } from "../../../formats/formats.ts";
 
@@ -158,11 +157,10 @@ describe("a text of several lines", () => {
 
   test("keeps its context in a plan without Pulumi's state", () => {
     const declared = file("a = 1", "b = 2");
-    const literals = { after: literalsIn(declared) };
-    const changes = showEdit(configOf(file("a = 1", "b = 1")), configOf(declared), literals);
-    expect(hideOldValues({ type: "config", changes } as unknown as Action)).toMatchObject({
-      changes: [{ before: JSON.stringify("a = 1\n(redacted)\n") }],
-    });
+    const origins = { after: literalsIn(declared), lacksRecord: true };
+    expect(showEdit(configOf(file("a = 1", "b = 1")), configOf(declared), origins)).toMatchObject([
+      { before: JSON.stringify("a = 1\n(redacted)\n") },
+    ]);
   });
 
   test.each([

@@ -5,11 +5,7 @@ import { formatChange } from "../../../../lib/rollout/format/change.ts";
 import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
 import { refusal, warning } from "../../../../lib/rollout/model/finding.ts";
 import type { Action } from "../../../../lib/rollout/model/plan.ts";
-import {
-  hideOldValues,
-  hideQuotedValues,
-  showChanges,
-} from "../../../../lib/rollout/model/show-changes.ts";
+import { hideQuotedValues, showChanges } from "../../../../lib/rollout/model/show-changes.ts";
 import { plan as planFrom } from "../../../../lib/rollout/plan/plan.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { Simulation } from "../../../simulation/simulation.ts";
@@ -30,8 +26,9 @@ describe("a plan", () => {
 
   test("names the type of a removed document, even where all old values are hidden", () => {
     const before = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "a", b: { kind: "c" } };
-    const changes = showChanges([{ path: ["LinkConfig"], before, after: undefined }]);
-    const action = hideOldValues({ ...configure("c1", "now"), changes } as Action) as Action;
+    const removal = { path: ["LinkConfig"], before, after: undefined };
+    const changes = showChanges([removal], { lacksRecord: true });
+    const action = { ...configure("c1", "now"), changes } as Action;
     expect(formatPlan(planWith({ work: { actions: [action] } })).slice(-3)).toEqual([
       "  LinkConfig/(redacted): removed",
       "  - b:",
