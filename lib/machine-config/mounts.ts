@@ -12,6 +12,8 @@ export interface Mount {
   /** Talos's ID of the volume. */
   readonly id: string;
   readonly path: string;
+  /** The whole document of a volume that Talos only looks for, and never creates. */
+  readonly document?: unknown;
 }
 
 /** Lists a config's mounts. Raw volumes, swap and directories have none. */
@@ -23,12 +25,16 @@ export function mountsIn(config: string): Mount[] {
       path: posix.resolve("/", String(valueAt(partition, "mountpoint"))),
     })),
   );
-  const named = [...readByDocument(documents, "dataVolumeNames")].map(([documentId]) => ({
-    id: volumeIdOf(documentId),
-    path: `/var/mnt/${documentId.slice(kindInKey(documentId).length + 1)}`,
-  }));
-  const unmounted = wantedVolumesIn(config)
-    .filter(({ type, filesystem }) => type === "directory" || !filesystem || filesystem === "swap")
-    .map(({ id }) => id);
-  return [...legacy, ...named.filter(({ id }) => !unmounted.includes(id))];
+  const created = wantedVolumesIn(config);
+  const named = [...readByDocument(documents, "dataVolumeNames").keys()].flatMap(
+    (documentId): Mount[] => {
+      const id = volumeIdOf(documentId);
+      const path = `/var/mnt/${documentId.slice(kindInKey(documentId).length + 1)}`;
+      const volume = created.find((each) => each.id === id);
+      if (!volume) return [{ id, path, document: documents.get(documentId) }];
+      const { type, filesystem } = volume;
+      return type === "directory" || !filesystem || filesystem === "swap" ? [] : [{ id, path }];
+    },
+  );
+  return [...legacy, ...named];
 }

@@ -69,17 +69,17 @@ export async function readPlacements(
   ]);
   const activeMounts = mountsIn(active);
   const isMounted = ({ path }: Mount) =>
-    activeMounts.some((each) => {
-      const phase = storage.statuses[each.id]?.phase ?? "ready";
-      return each.path === path && phase === "ready";
-    });
+    activeMounts.some((each) => each.path === path && storage.statuses[each.id]?.phase === "ready");
+  // Talos keeps looking for an existing volume, so only an edit of it can bring it up.
+  const isAwaited = (mount: Mount) =>
+    mount.document !== undefined && activeMounts.some((each) => isDeepStrictEqual(each, mount));
   const read = async (config: string): Promise<ObservedBoot> => {
     const placements = await placeForBoot(config, storage, systemDisk?.dev_path, before?.volumes);
     const failing = placements
       .filter(({ outcome }) => outcome.type === "fails" || outcome.type === "conflict")
       .map(({ volume }) => volume.id);
     const coming = mountsIn(config).filter(
-      (each) => !isMounted(each) && !failing.includes(each.id),
+      (each) => !isMounted(each) && !isAwaited(each) && !failing.includes(each.id),
     );
     return { placements, covered: await selectCovering(context, address, coming) };
   };

@@ -319,6 +319,16 @@ describe("the files in a volume's directory", () => {
     expectStopped(await sim.up(), { check: "disk-data", message: "/var/mnt/old" });
   });
 
+  test("stop the edit of an existing volume that is missing, but no reboot", async () => {
+    const old = { apiVersion: "v1alpha1", kind: "ExistingVolumeConfig", name: "old" };
+    const sim = Simulation.unmanaged({ controlPlane: 1, workers: 1, patches: [old] });
+    sim.machine("w1").volumePaths.push("/var/mnt/old/db");
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await sim.preview()).prevented.refusals).toEqual([]);
+    sim.stack.node("w1").patches = [{ ...old, discovery: { volumeSelector: { match: "true" } } }];
+    expectStopped(await sim.up(), { check: "disk-data", message: "/var/mnt/old" });
+  });
+
   test("need no consent for a volume that is that directory", async () => {
     const sim = await running();
     sim.machine("w1").volumePaths.push("/var/mnt/data/db");
@@ -367,6 +377,7 @@ test("a volume's repair that is killed after its live part gets its reboot from 
 describe("a wipe", () => {
   test.each([
     ["/var/lib/kubelet/local-path/db", "/var/lib/kubelet/local-path"],
+    ["/var/lib/kubelet/app_state/db", "/var/lib/kubelet/app_state"],
     ["/var/cache/registry/blobs", "/var/cache"],
     ["/var/log/loki/chunks", "/var/log/loki"],
     ["/var/system/mine/db", "/var/system/mine"],

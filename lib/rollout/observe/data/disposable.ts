@@ -18,8 +18,10 @@ const disposable = [
   "/opt/containerd",
   "/opt/nri",
   // The kubelet's own files. The kubelet sees only this part of /var, so users keep volumes there too.
-  "/var/lib/kubelet/*_state",
+  "/var/lib/kubelet/*_manager_state",
+  "/var/lib/kubelet/*_pods_state",
   "/var/lib/kubelet/device-plugins",
+  "/var/lib/kubelet/graceful_node_shutdown_state",
   "/var/lib/kubelet/image_manager",
   "/var/lib/kubelet/pki",
   "/var/lib/kubelet/plugins",

@@ -52,3 +52,13 @@ test.each([
   const node = { hostname: "w1" } as NodeSpec;
   expect(checkErasedData(node, { ...disks, volumes }, generation)[0]?.severity).toBe(severity);
 });
+
+test("consent for an MBR on a disk without a serial number follows the disk, not its name", () => {
+  const node = { hostname: "w1", eraseData: ["/pci0/virtio1#1"] } as unknown as NodeSpec;
+  const severityAt = (bus_path: string) => {
+    const all = [{ dev_path: "/dev/sda", bus_path }];
+    const volumes = [{ parent: "/dev/sda", device: "/dev/sda1" }];
+    return checkErasedData(node, { ...disks, all, volumes }, 0)[0]?.severity;
+  };
+  expect(["/pci0/virtio1", "/pci0/virtio2"].map(severityAt)).toEqual(["warning", "blocker"]);
+});
