@@ -1,12 +1,16 @@
 /** Writes the ConfigMap that holds the baseline (model/baseline.ts), and the changes in it. */
 
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
+import { commandLine } from "../../../util/command-line.ts";
+import { UserError } from "../../../util/errors.ts";
 import { toStored } from "../../../util/stored.ts";
+import { onlyUndoes } from "../../halt/reverts.ts";
 import { afterChangeBegan, afterChangeUndone, afterRollback } from "../../halt/transitions.ts";
 import { type Baseline, baselineFormat, type RolloutChange } from "../../model/baseline.ts";
 import type { Context } from "../../model/context.ts";
 import type { NodeRef } from "../../model/declared.ts";
 import { isUnverified } from "../../model/node-state.ts";
+import { packChanges } from "../../model/packed-changes.ts";
 import { getNode, tryApi, withApi } from "../../observe/kubernetes.ts";
 import {
   baselineConfigMap,
@@ -17,19 +21,33 @@ import {
 const { collection, name, key } = baselineConfigMap;
 const path = `${collection}/${name}`;
 
+/** The API server's limit. */
+const maxConfigMapBytes = 2 ** 20;
+/** A new change leaves this much room, so that a halt and an undo can still be recorded. */
+const reservedBytes = 2 ** 18;
+
+const describeOverflow = () =>
+  `The record of this rollout no longer fits into the ConfigMap kube-system/${name}.\n` +
+  "It has an entry for each changed value, and for each workload. Nothing more was changed.\n" +
+  `Undo your edit, and run ${commandLine("up")}. Then make the edit in smaller parts.`;
+
 /**
  * Replaces `stored` with `next`, unless they are equal.
  *
  * @throws {ApiError} With status 409 if another process has written the ConfigMap since the read.
+ * @throws {UserError} If the baseline has more than `maxBytes`.
  */
 export async function writeBaseline(
   api: KubernetesClient,
   stored: StoredBaseline | undefined,
   next: Baseline,
+  maxBytes = maxConfigMapBytes,
 ): Promise<void> {
-  const serialize = (baseline: Baseline) => JSON.stringify(toStored(baselineFormat, baseline));
-  const text = serialize(next);
-  if (stored && serialize(stored) === text) return;
+  const content = toStored(baselineFormat, next);
+  if (stored && JSON.stringify(toStored(baselineFormat, stored)) === JSON.stringify(content))
+    return;
+  const text = JSON.stringify(packChanges(content));
+  if (Buffer.byteLength(text) > maxBytes) throw new UserError(describeOverflow());
   const body = {
     apiVersion: "v1",
     kind: "ConfigMap",
@@ -71,7 +89,8 @@ export function recordInBaseline(
   return withApi(context, async (api) => {
     const stored = await readBaseline(api);
     const next = afterChangeBegan(stored ?? passed, change, passed, context.clusterClock.now());
-    await writeBaseline(api, stored, next);
+    const reserved = onlyUndoes(stored ?? passed, change) ? 0 : reservedBytes;
+    await writeBaseline(api, stored, next, maxConfigMapBytes - reserved);
     return next;
   });
 }
