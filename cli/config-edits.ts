@@ -1,6 +1,6 @@
 /** The differences between two commits' machine configs, as data. */
-import { diffArrays } from "diff";
 import { z } from "zod";
+import { diffLines } from "../lib/util/line-diff.ts";
 
 const lines = z.array(z.string());
 
@@ -32,17 +32,18 @@ export type NodeDiff = z.infer<typeof nodeDiffsSchema>[number];
 export function findEdits(before: string, after: string): ConfigEdit[] {
   const linesOf = (text: string) => (text ? text.trimEnd().split("\n") : []);
   const edits: ConfigEdit[] = [];
-  let above: string[] = [];
+  const above: string[] = [];
   let edit: ConfigEdit | undefined;
-  for (const { added, removed, value } of diffArrays(linesOf(before), linesOf(after))) {
-    if (added || removed) {
+  for (const { type, text } of diffLines(linesOf(before), linesOf(after))) {
+    if (type === "same") edit = undefined;
+    else {
       if (!edit) {
-        edit = { parents: findParents(above, value[0] as string), removed: [], added: [] };
+        edit = { parents: findParents(above, text), removed: [], added: [] };
         edits.push(edit);
       }
-      edit[added ? "added" : "removed"] = value;
-    } else edit = undefined;
-    if (!removed) above = above.concat(value);
+      edit[type].push(text);
+    }
+    if (type !== "removed") above.push(text);
   }
   return edits;
 }

@@ -1,8 +1,8 @@
 /** Turns a change of a machine config or a schematic into text. */
 
-import { diff } from "node:util";
 import { stringify } from "yaml";
 import type { SchematicChange, SchematicItem } from "../../config/machines/schematic-contents.ts";
+import { diffLines } from "../../util/line-diff.ts";
 import { oneLine } from "../../util/lines.ts";
 import { parseJson } from "../../util/stored.ts";
 import { plainStyle, type Style } from "../../util/style.ts";
@@ -116,16 +116,15 @@ export function formatSchematicChange(
 
 /** Formats a diff of two lists of lines. Each run of omitted, unchanged lines becomes `…`. */
 function formatDiff([before = [], after = []]: readonly string[][], style: Style): string[] {
-  // The operation is -1 for an added line, 1 for a removed line, and 0 for an unchanged line.
-  const entries = diff(before, after);
-  const isChanged = entries.map(([operation]) => operation !== 0);
+  const entries = diffLines(before, after);
+  const isChanged = entries.map(({ type }) => type !== "same");
   if (!isChanged.includes(true)) return ["  only redacted values change"];
 
   const isShown = (index: number) =>
     isChanged.slice(Math.max(0, index - contextLines), index + contextLines + 1).includes(true);
-  return entries.flatMap(([operation, line], index) => {
-    if (operation < 0) return style.good(`+ ${line}`);
-    if (operation > 0) return style.removed(`- ${line}`);
+  return entries.flatMap(({ type, text: line }, index) => {
+    if (type === "added") return style.good(`+ ${line}`);
+    if (type === "removed") return style.removed(`- ${line}`);
     if (isShown(index)) return `  ${line}`;
     return index === 0 || isShown(index - 1) ? "  …" : [];
   });
