@@ -1,7 +1,9 @@
 /** What `phoebe init` and `phoebe import` tell the user to do next. */
+
 import { spawnSync } from "node:child_process";
 import { localBackendUrl } from "../lib/setup/backend.ts";
 import { hasBackend } from "../lib/setup/project.ts";
+import { shellWord } from "../lib/util/command-line.ts";
 import { forStream, screenStyle as style } from "../lib/util/style.ts";
 import { printToStderr } from "./print.ts";
 import { canPrompt } from "./prompt.ts";
@@ -19,7 +21,7 @@ export function createStack(root: string, stack: string): string[] {
   // Pulumi refuses a name without --stack if PULUMI_OPTION_STACK is set.
   const args = ["stack", "select", "--create", "--stack", stack];
   const all = [`pulumi ${args.join(" ")}`, "pulumi up"];
-  if (!hasBackend(root)) return [`pulumi login '${localBackendUrl}'`, ...all];
+  if (!hasBackend(root)) return [`pulumi login ${shellWord(localBackendUrl)}`, ...all];
 
   const { PULUMI_CONFIG_PASSPHRASE: passphrase, PULUMI_CONFIG_PASSPHRASE_FILE: file } = process.env;
   const hasPassphrase = Boolean(passphrase || file);

@@ -5,6 +5,7 @@ import { apiServerUrl } from "../lib/clients/kubernetes/client.ts";
 import type { Bundle } from "../lib/config/secrets/bundle.ts";
 import { findKubernetesAdminProblem } from "../lib/config/secrets/certificates.ts";
 import { isControlPlane, type NodeSpec, sortByHostname } from "../lib/rollout/model/declared.ts";
+import { shellWord } from "../lib/util/command-line.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { sha256 } from "../lib/util/strings.ts";
 import { throwForPulumi } from "./program/log.ts";
@@ -107,7 +108,7 @@ function verifyAnswer(
     `The kubeconfig from ${node} was not used, because ${problem}. Another machine may have ` +
       "answered at that address. No app was changed.\n" +
       "Check which machine has the address. Pulumi has stored the answer, so then request a " +
-      `new kubeconfig:\n  pulumi up --stack ${pulumi.getStack()} --replace '${urn}'`,
+      `new kubeconfig:\n  pulumi up --stack ${shellWord(pulumi.getStack())} --replace ${shellWord(urn)}`,
   );
   throwForPulumi(error);
 }

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { stringify } from "yaml";
 import { readApps } from "../lib/config/apps/read.ts";
 import { generateSecrets } from "../lib/config/machines/generate.ts";
-import { patchDirectoriesOf } from "../lib/config/machines/patches.ts";
+import { patchDirectoriesOf } from "../lib/config/machines/patch-files.ts";
 import { type Cluster, secretsSourceOf } from "../lib/config/schema.ts";
 import { openSecrets } from "../lib/config/secrets/bundle.ts";
 import {

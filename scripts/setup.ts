@@ -2,11 +2,13 @@
  * `npm run setup -- <folder>`: installs this clone's phoebe in a folder of the user's repository,
  * or updates it there. The tarball is kept in that folder, so that `npm ci` works in every clone.
  */
+
 import { globSync } from "node:fs";
 import { resolve } from "node:path";
 import { install } from "../cli/install.ts";
 import { formatNextSteps } from "../cli/next-steps.ts";
 import { runCommand } from "../cli/run-command.ts";
+import { shellPath } from "../lib/util/command-line.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { explainFailure, makeFolder } from "../lib/util/files.ts";
 import { isInside } from "../lib/util/git.ts";
@@ -26,8 +28,7 @@ async function setUp([target, ...rest]: readonly string[]): Promise<void> {
 }
 
 function nextCommands(target: string, folder: string, setPath: string): string[] {
-  const quoted = /^[\w./-]+$/.test(target) ? target : `'${target.replaceAll("'", `'\\''`)}'`;
-  const enter = [`cd ${quoted}`, setPath];
+  const enter = [`cd ${shellPath(target)}`, setPath];
   if (globSync("Pulumi.*.yaml", { cwd: folder }).length > 0) return [...enter, "pulumi preview"];
   return [
     ...enter,

@@ -1,11 +1,12 @@
 /** Writes a kubeconfig or talosconfig, without losing credentials that the file already has. */
-import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+
+import { existsSync, realpathSync, statSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { parse, stringify } from "yaml";
 import { z } from "zod";
 import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { writeAtomically } from "../../lib/util/files.ts";
+import { readArgument, writeAtomically } from "../../lib/util/files.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { valueAt } from "../../lib/util/values.ts";
 import { parseYaml } from "../../lib/util/yaml.ts";
@@ -160,7 +161,7 @@ export function writeClientConfig(
 
 /** Returns undefined for an empty file. */
 function readConfig(kind: ClientConfigKind, { schema }: Format<unknown>, file: string): unknown {
-  const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true, kubernetes: true });
+  const content = parseYaml(file, readArgument(file), { secret: true, kubernetes: true });
   if (content === undefined || schema.safeParse(content).success) return content;
   throw new UserError(`${file} is not a ${kind}. Move it, or specify another file with --out.`);
 }
@@ -228,7 +229,7 @@ function joinListedFiles(file: string, existing: Kubeconfig | undefined) {
   const configs = others
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
     .map((path) => {
-      const content = parseYaml(path, readFileSync(path, "utf8"), {
+      const content = parseYaml(path, readArgument(path), {
         secret: true,
         kubernetes: true,
       });

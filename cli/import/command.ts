@@ -1,6 +1,6 @@
 /** `phoebe import`: writes a stack for a running cluster, without changing its nodes. */
 
-import { existsSync, readdirSync, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { Repository } from "../../lib/config/apps/flux/repository.ts";
@@ -8,7 +8,6 @@ import { checkTools } from "../../lib/config/check-tools.ts";
 import { type Node, secretsSourceOf } from "../../lib/config/schema.ts";
 import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
-import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
 import { groupsIn } from "../../lib/setup/import/groups.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
@@ -21,19 +20,14 @@ import {
   withCopiedFiles,
 } from "../../lib/setup/import/old-files.ts";
 import { encryptPatchSecrets } from "../../lib/setup/import/patch-secrets.ts";
-import {
-  clusterNameOf,
-  type FoundConfig,
-  type ImportSource,
-  readConfigs,
-} from "../../lib/setup/import/read.ts";
+import { clusterNameOf, type ImportSource, readConfigs } from "../../lib/setup/import/read.ts";
 import { importStack } from "../../lib/setup/import/stack.ts";
 import { readTalconfig } from "../../lib/setup/import/talconfig.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
 import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { explainFailure, readArgument, writeAtomically } from "../../lib/util/files.ts";
+import { writeAtomically } from "../../lib/util/files.ts";
 import { listFiles } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { redact } from "../../lib/util/redact.ts";
@@ -41,7 +35,9 @@ import { dnsLabel } from "../../lib/util/strings.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { installIfMissing } from "../install.ts";
 import { createStack, formatNextSteps } from "../next-steps.ts";
+import { printToStderr } from "../print.ts";
 import { type Findings, readCluster } from "./cluster.ts";
+import { readConfigFiles } from "./config-files.ts";
 import { connectReader } from "./connect.ts";
 import { explainUnusedFlux, findManualSteps } from "./manual-steps.ts";
 import { formatRebuildFile, formatReport, notesOfRebuild } from "./report.ts";
@@ -78,9 +74,9 @@ async function checkOptions(options: Options): Promise<void> {
  */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
   await checkOptions(options);
-  const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
+  const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/i.test(path));
   const findings = areFiles
-    ? readFiles(sources)
+    ? readConfigFiles(sources)
     : await readCluster(connectReader(options.talosconfig), sources, options);
   const source = await readConfigs(findings.configs);
   const name = options.stack ?? clusterNameOf(source);
@@ -112,7 +108,9 @@ export async function importCluster(sources: string[], options: Options): Promis
     repositoryFiles,
     oldFiles,
     ownPatches: findOwnPatches(projectRoot, oldFiles),
-    talconfig: readTalconfig(oldFiles, repositoryFiles),
+    talconfig: readTalconfig(oldFiles, repositoryFiles, (text) =>
+      printToStderr(`Warning: ${text}`),
+    ),
     download,
   });
   const preparation = await installIfMissing(projectRoot);
@@ -237,39 +235,6 @@ const pathsOfOtherStacks = (name: string) =>
   [...stackFiles(projectRoot)]
     .filter(([other]) => other !== name)
     .flatMap(([, file]) => pathsIn(readStackFile(projectRoot, file)));
-
-const fileImportNote = {
-  path: "assumed",
-  isInformation: true,
-  detail:
-    "these are all the nodes, they are amd64 unless they have a board's overlay, and they run " +
-    "the Talos version, schematic and platform of their configs' installer images. Importing " +
-    "from a node's address checks that",
-};
-
-function readFiles(paths: readonly string[]): Findings {
-  return { configs: paths.flatMap(readPath), notes: [fileImportNote] };
-}
-
-/** Finds the key that every machine config has, in YAML, in JSON, or in YAML within a string. */
-const machineSection = new RegExp(
-  String.raw`(^|\\n|[\s"])${pathOf("machineSection", "legacy")}"?:`,
-);
-
-function readPath(path: string): FoundConfig[] {
-  if (!existsSync(path)) throw new UserError(`${path} does not exist.`);
-  const read = (source: string) => ({ source, text: readArgument(source) });
-  if (!statSync(path).isDirectory()) return [read(path)];
-
-  const configs = explainFailure(path, () => readdirSync(path))
-    .filter((file) => /^[^.].*\.ya?ml$/.test(file))
-    .sort()
-    .map((file) => read(join(path, file)))
-    // The folder may also hold a talosconfig or a secrets file.
-    .filter(({ text }) => machineSection.test(text));
-  if (configs.length === 0) throw new UserError(`${path} contains no machine configs.`);
-  return configs;
-}
 
 async function download(url: string): Promise<string | undefined> {
   try {

@@ -4,7 +4,7 @@ import { type Arguments, argv } from "../clients/arguments.ts";
 import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
 import { UncheckedError, UserError } from "../util/errors.ts";
-import { exists, readExternalFile } from "../util/reader.ts";
+import { exists, readExternalText } from "../util/reader.ts";
 import { minorOf, supportedTalos, truncateToMinor } from "../util/versions.ts";
 import type { Cluster } from "./schema.ts";
 import { isSopsEncrypted } from "./secrets/detection.ts";
@@ -19,7 +19,7 @@ const versionRequirements: Partial<Record<ToolName, { minimum: string; args: Arg
 /** Lists the tools that are needed to load a stack with its secrets. */
 export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[] {
   const path = typeof secrets === "string" ? resolve(root, secrets) : "";
-  const text = exists(path) ? readExternalFile(path).toString() : "";
+  const text = exists(path) ? readExternalText(path) : "";
   return isSopsEncrypted(text) ? ["talosctl", "sops"] : ["talosctl"];
 }
 

@@ -34,7 +34,8 @@ import {
 import { factoryWarnings } from "./machines/factory-catalog.ts";
 import { checkLayouts } from "./machines/layout-checks.ts";
 import { installerWarnings } from "./machines/patch-checks.ts";
-import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
+import { patchWarnings } from "./machines/patch-files.ts";
+import { type Patch, readPatches } from "./machines/patches.ts";
 import {
   checkRemovedApis,
   checkRemovedSettings,

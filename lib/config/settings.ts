@@ -3,13 +3,16 @@
  *
  * @see https://www.pulumi.com/docs/iac/concepts/config/
  */
+
 import { dirname, join, resolve } from "node:path";
 import { ConfigError, didYouMean, type Problem } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
+import { asYamlName } from "../util/file-names.ts";
 import { adviceWithoutStack } from "../util/paths.ts";
-import { exists, listFolder, readExternalFile, readOptionalText } from "../util/reader.ts";
+import { exists, listFolder, readExternalText, readOptionalText } from "../util/reader.ts";
 import { isMapping, stringsIn } from "../util/values.ts";
 import { parseYaml } from "../util/yaml.ts";
+import { findAmbiguous } from "../util/yaml-dialect.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
 
 /** Cluster settings have this prefix, whatever the project is called. */
@@ -32,13 +35,18 @@ export interface StackConfig {
 /**
  * Returns the project's stack files by stack name.
  *
- * @throws {UserError} If the project sets `stackConfigDir`.
+ * @throws {UserError} If the project sets `stackConfigDir`, or a stack file is misnamed.
  */
 export function stackFiles(root: string): Map<string, string> {
   readProject(root);
-  const files = listFolder(root, ".")
-    .map(({ name }) => name)
-    .filter((file) => /^Pulumi\..+\.yaml$/.test(file));
+  const names = listFolder(root, ".").map(({ name }) => name);
+  const misnamed = names
+    .filter((name) => /^pulumi(\..+)?\.ya?ml(\.txt)?$/i.test(name))
+    .map((path) => ({ path, name: asYamlName(path).replace(/^pulumi/i, "Pulumi") }))
+    .filter(({ path, name }) => path !== name)
+    .map(({ path, name }) => ({ path, detail: `is not read. Rename it to ${name}` }));
+  if (misnamed.length > 0) throw new ConfigError("stack files", misnamed);
+  const files = names.filter((file) => /^Pulumi\..+\.yaml$/.test(file));
   return new Map(files.map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
 }
 
@@ -96,8 +104,11 @@ export function readStackConfig(root: string, file: string): StackConfig {
   if (problems.length > 0) throw new ConfigError(file, problems);
 
   const config = Object.fromEntries([...defaultsOf(project), ...qualify(project, stack.config)]);
+  const settings = settingsFrom(config);
+  const ambiguous = findAmbiguous(settings, "Pulumi");
+  if (ambiguous.length > 0) throw new ConfigError(file, ambiguous);
   return {
-    settings: settingsFrom(config),
+    settings,
     warnings: warnOfMissingPrefix(config, String(project.name)),
     hasEnvironment: Object.keys(stack.environment ?? {}).length > 0,
   };
@@ -140,8 +151,8 @@ function readProject(root: string): Record<string, unknown> {
 function readMapping(root: string, file: string): Record<string, unknown> {
   // Only PULUMI_OPTION_CONFIG_FILE, which the user sets, names a file in another folder.
   const text =
-    dirname(file) === "." ? readOptionalText(root, file) : readExternalFile(join(root, file));
-  const content = parseYaml(file, text?.toString() ?? "");
+    dirname(file) === "." ? readOptionalText(root, file) : readExternalText(join(root, file));
+  const content = parseYaml(file, text ?? "", { marksAmbiguous: true });
   return isMapping(content) ? content : {};
 }
 

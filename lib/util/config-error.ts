@@ -7,6 +7,14 @@ import { redacted, truncate } from "./redact.ts";
 
 /** Longer values are truncated in messages. */
 const maxValueLength = 200;
+/** A file that is no YAML at all, such as a log, has a problem in every line. */
+const maxListed = 30;
+
+/** Joins the lines of a list that may be too long to be printed whole. */
+const listFirst = (lines: readonly string[], count: number, indent = "") =>
+  [...lines, ...(count > lines.length ? [`${indent}and ${count - lines.length} more`] : [])].join(
+    "\n",
+  );
 
 /** One validation error or warning. It is printed as `<path>: <value>: <detail>`. */
 export interface Problem {
@@ -24,7 +32,8 @@ export class ConfigError extends UserError {
 
   constructor(subject: string, problems: readonly Problem[]) {
     const count = problems.length === 1 ? "one problem" : `${problems.length} problems`;
-    super(`${subject}: ${count}\n${problems.map(formatProblem).join("\n")}`);
+    const lines = problems.slice(0, maxListed).map(formatProblem);
+    super(`${subject}: ${count}\n${listFirst(lines, problems.length, "  ")}`);
     this.problems = problems;
   }
 }
@@ -35,7 +44,9 @@ const urlPassword = /:(?!\/\/)(?:\\.|[^"\\])*@(?!sha256:)/g;
 /** Matches a URL's login that has no password, and so may be a token. */
 const urlToken = /(?<=https?:\/\/)[^:/"]+(?=@)/g;
 
-function formatProblem({ path, value, detail }: Problem): string {
+function formatProblem({ path: wholePath, value, detail }: Problem): string {
+  const path =
+    wholePath.length > 2 * maxValueLength ? truncate(wholePath, maxValueLength) : wholePath;
   if (value === undefined) return `  ${path}: ${detail}`;
   const shown = JSON.stringify(value)
     .replace(urlPassword, `:${redacted}@`)
@@ -50,18 +61,22 @@ function formatProblem({ path, value, detail }: Problem): string {
 export class ErrorCollector {
   readonly #errors: UserError[] = [];
 
+  get hasErrors(): boolean {
+    return this.#errors.length > 0;
+  }
+
   /** Returns the function's result, or records its UserError and returns undefined. */
   collect<T>(action: () => T): T | undefined {
     try {
       return action();
     } catch (error) {
-      return this.#record(error);
+      return this.add(error);
     }
   }
 
   /** Returns the promise's value, or records its UserError and returns undefined. */
   collectAsync<T>(promise: Promise<T>): Promise<T | undefined> {
-    return promise.catch((error) => this.#record(error));
+    return promise.catch((error) => this.add(error));
   }
 
   /**
@@ -70,13 +85,15 @@ export class ErrorCollector {
    */
   throwIfAny(): void {
     if (this.#errors.length === 0) return;
-    const message = [...new Set(this.#errors.map(({ message }) => message))].join("\n");
+    const messages = [...new Set(this.#errors.map(({ message }) => message))];
+    const message = listFirst(messages.slice(0, maxListed), messages.length);
     const isUnchecked = this.#errors.every((error) => error instanceof UncheckedError);
     const options = { cause: this.#errors };
     throw isUnchecked ? new UncheckedError(message, options) : new UserError(message, options);
   }
 
-  #record(error: unknown): undefined {
+  /** Records a UserError, and throws any other error. */
+  add(error: unknown): undefined {
     if (!(error instanceof UserError)) throw error;
     this.#errors.push(error);
   }
@@ -187,7 +204,8 @@ export function didYouMean(word: string, candidates: readonly string[], fallback
   return similar ? `; did you mean ${similar}?` : fallback;
 }
 
-function findSimilar(word: string, candidates: readonly string[]): string | undefined {
+/** Returns the candidate of which the word looks like a typo. */
+export function findSimilar(word: string, candidates: readonly string[]): string | undefined {
   if (candidates.length === 0) return undefined;
   const best = closest(word.toLowerCase(), candidates);
   const maxEdits = Math.max(2, word.length / 3);

@@ -15,12 +15,14 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { getSystemErrorMap } from "node:util";
 import { UserError } from "./errors.ts";
 import { assertNoCommittedLink } from "./git.ts";
+import { formatMebibytes, inputLimits } from "./input-limits.ts";
 
 /** A path cannot be read. */
 export class UnreadableError extends UserError {
@@ -32,6 +34,9 @@ export class UnreadableError extends UserError {
     this.reason = reason;
   }
 }
+
+/** A file is not UTF-8. */
+export class EncodingError extends UnreadableError {}
 
 /**
  * Creates a folder and its parents, unless they exist.
@@ -106,7 +111,29 @@ export const readIfPresent = (path: string) => (existsSync(path) ? readArgument(
  * @throws {UnreadableError}
  */
 export const readArgument = (path: string): string =>
-  explainFailure(path, () => readFileSync(path, "utf8"));
+  explainFailure(path, () => {
+    assertFileSize(path, statSync(path).size);
+    return decodeText(path, readFileSync(path));
+  });
+
+/** @throws {UnreadableError} If a file of this many bytes is too large to be read. */
+export function assertFileSize(name: string, size: number): void {
+  if (size > inputLimits.fileBytes)
+    throw new UnreadableError(name, `is larger than ${formatMebibytes(inputLimits.fileBytes)}`);
+}
+
+/**
+ * Returns a file's text, without a byte order mark, and with `\n` for every kind of line end.
+ *
+ * @throws {EncodingError} If the bytes are not valid UTF-8.
+ */
+export function decodeText(name: string, bytes: Uint8Array): string {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes).replace(/\r\n?/g, "\n");
+  } catch {
+    throw new EncodingError(name, "is not valid UTF-8. Save it as UTF-8");
+  }
+}
 
 /**
  * Runs file system calls on a path.

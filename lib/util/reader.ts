@@ -20,11 +20,9 @@ import {
   statSync,
 } from "node:fs";
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
-import { explainFailure, UnreadableError } from "./files.ts";
+import { assertFileSize, decodeText, explainFailure, UnreadableError } from "./files.ts";
 import { findGitRoot, isInside } from "./git.ts";
 
-/** The largest bundles of CRDs have about a fifth of this size. */
-const maxMebibytes = 32;
 /** Linux follows as many. */
 const maxLinks = 40;
 
@@ -65,12 +63,29 @@ export function listFolder(root: string, path: string) {
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
+/** Lists the files below a folder, by relative path. It omits hidden files and folders. */
+export function listTree(root: string, folder: string, depth = 1): string[] {
+  return listFolder(root, folder).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    // A layer of patches may be a link to another. Deeper links are not followed, so a cycle ends.
+    const descends =
+      entry.isSymbolicLink() && depth <= 2 ? isFolder(root, path) : entry.isDirectory();
+    if (!descends) return entry.name;
+    return listTree(root, path, depth + 1).map((name) => join(entry.name, name));
+  });
+}
+
+/** Returns a file's size in bytes. It throws like {@link isFolder}. */
+export const sizeOf = (root: string, path: string): number =>
+  accessExisting(root, path, (real) => statSync(real).size);
+
 /** @throws {UnreadableError} If the path is not a regular file in the repository, or too large. */
 export const readBytes = (root: string, path: string): Buffer =>
   accessExisting(root, path, readRegularFile);
 
-/** Like {@link readBytes}, for UTF-8. */
-export const readText = (root: string, path: string): string => readBytes(root, path).toString();
+/** Like {@link readBytes}, for text. It refuses any encoding but UTF-8. */
+export const readText = (root: string, path: string): string =>
+  accessExisting(root, path, (real, name) => decodeText(name, readRegularFile(real, name)));
 
 /** Like {@link readText}, but returns undefined if there is no such entry. */
 export const readOptionalText = (root: string, path: string): string | undefined =>
@@ -84,6 +99,9 @@ export const readOptionalText = (root: string, path: string): string | undefined
  */
 export const readExternalFile = (path: string): Buffer =>
   explainFailure(path, () => readRegularFile(path, path));
+
+/** Like {@link readExternalFile}, for text. It refuses any encoding but UTF-8. */
+export const readExternalText = (path: string): string => decodeText(path, readExternalFile(path));
 
 /** Gets a path without links, and the name by which messages call it. */
 type Action<T> = (real: string, name: string) => T;
@@ -133,8 +151,7 @@ function readRegularFile(path: string, name: string): Buffer {
     const stats = fstatSync(descriptor);
     if (stats.isDirectory()) throw new UnreadableError(name, "is a folder, not a file");
     if (!stats.isFile()) throw new UnreadableError(name, "is not a regular file");
-    if (stats.size > maxMebibytes * 2 ** 20)
-      throw new UnreadableError(name, `is larger than ${maxMebibytes} MiB`);
+    assertFileSize(name, stats.size);
 
     // Stop at the reported size. Files in /proc report 0, and some of them never end.
     const content = Buffer.alloc(stats.size);

@@ -7,13 +7,23 @@ import {
   isNode,
   isPair,
   isScalar,
+  Lexer,
   type Node,
 } from "yaml";
+import { formatMebibytes, inputLimits, type YamlLimit } from "./input-limits.ts";
 
-/** The deepest CRDs have about 40 levels. */
-const maxDepth = 200;
-/** How many nodes and characters a file's aliases may expand to. */
-export const maxAliasedSize = 2_000_000;
+const maxDepth = inputLimits.depth;
+const tooDeep = `is nested too deeply: the limit is ${maxDepth} levels`;
+
+/** Says why a text is too large to be parsed, if it is. That takes little time and no memory. */
+export function findExcess(text: string, { bytes, tokens }: YamlLimit): string | undefined {
+  if (Buffer.byteLength(text) > bytes) return `is larger than ${formatMebibytes(bytes)}`;
+  if (text.length <= tokens / 2) return undefined;
+  let count = 0;
+  for (const _ of new Lexer().lex(text))
+    if (++count > tokens) return `has more than ${tokens.toLocaleString("en")} YAML tokens`;
+  return undefined;
+}
 
 /** The levels of nesting, and the nodes and characters, of a value with its aliases expanded. */
 interface Extent {
@@ -29,7 +39,7 @@ interface Extent {
  */
 export function assertFiniteTree(
   document: Document,
-  budget: { size: number },
+  budget: { size: number; aliases: number },
   refuse: (detail: string, node?: Node) => Error,
 ): void {
   /** An anchor has no extent until its node ends. */
@@ -39,9 +49,9 @@ export function assertFiniteTree(
     const anchor = anchors.get(alias.source);
     if (!anchor) throw refuse("has an undefined alias", alias);
     if (!anchor.extent) throw refuse("has an alias inside the value that it refers to", alias);
-    if (level + anchor.extent.depth > maxDepth) throw refuse("is nested too deeply", alias);
+    if (level + anchor.extent.depth > maxDepth) throw refuse(tooDeep, alias);
     budget.size -= anchor.extent.size;
-    if (budget.size < 0) throw refuse("has too many aliases", alias);
+    if (budget.size < 0 || --budget.aliases < 0) throw refuse("has too many aliases", alias);
     return anchor.extent;
   }
 
@@ -57,7 +67,7 @@ export function assertFiniteTree(
   function measure(node: unknown, level: number): Extent {
     if (!isNode(node)) return { depth: 0, size: 1 };
     if (isAlias(node)) return expand(node, level);
-    if (level > maxDepth) throw refuse("is nested too deeply", node);
+    if (level > maxDepth) throw refuse(tooDeep, node);
     const anchor: { node: Node; extent?: Extent } = { node };
     if (node.anchor) anchors.set(node.anchor, anchor);
 

@@ -51,11 +51,10 @@ export function replaceScalars(
       },
     });
   }
-  return edits.reduceRight(
-    (edited, { start, end, replacement }) =>
-      edited.slice(0, start) + replacement + edited.slice(end),
-    text,
+  const parts = edits.map(
+    ({ start, replacement }, index) => text.slice(edits[index - 1]?.end ?? 0, start) + replacement,
   );
+  return parts.join("") + text.slice(edits.at(-1)?.end ?? 0);
 }
 
 /** Lists every string key and value in a YAML stream. */

@@ -1,29 +1,44 @@
 /** Parses the user's YAML files, with errors that name the line. */
-import { type Document, LineCounter, type Node, parseAllDocuments } from "yaml";
+import {
+  type Document,
+  isScalar,
+  LineCounter,
+  type Node,
+  parseAllDocuments,
+  type Tags,
+  visit,
+  type YAMLError,
+} from "yaml";
 import { ConfigError } from "./config-error.ts";
-import { kubernetesTags } from "./yaml-dialect.ts";
-import { assertFiniteTree, maxAliasedSize } from "./yaml-limits.ts";
+import { inputLimits, type YamlLimit } from "./input-limits.ts";
+import { truncate } from "./redact.ts";
+import { ambiguousTag, kubernetesTags } from "./yaml-dialect.ts";
+import { assertFiniteTree, findExcess } from "./yaml-limits.ts";
 
 interface ParseOptions {
   /** Keeps the content out of error messages. */
   readonly secret?: boolean;
   /** Parses the dialect of Kubernetes and Helm instead of YAML 1.2. */
   readonly kubernetes?: boolean;
+  /** Marks the values that Go reads otherwise than YAML 1.2 does, for `findAmbiguous`. */
+  readonly marksAmbiguous?: boolean;
+  /** The default is the limit of manifests for Kubernetes, and otherwise that of other files. */
+  readonly limit?: YamlLimit;
 }
 
 /**
- * Parses a single YAML document. An empty one is undefined.
+ * Parses a single YAML document. An empty one is undefined. Empty documents may follow it, but none
+ * may precede it: Pulumi and Helm 3 read only the first document, even if it is empty.
  *
  * @param file - The name to use in error messages.
  * @throws {ConfigError} If the text is invalid or has several documents.
  */
 export function parseYaml(file: string, text: string, options: ParseOptions = {}): unknown {
-  const [document, second] = parseDocuments(file, text, options);
-  if (second)
-    throw new ConfigError(file, [
-      { path: `line ${second.line}`, detail: "starts a second document; only one is allowed" },
-    ]);
-  return document?.content ?? undefined;
+  const [document, ...others] = parseDocuments(file, text, options);
+  const second = others.find(({ content }) => content !== null);
+  if (!second) return document?.content ?? undefined;
+  const detail = "starts a second document; only one is allowed. Remove the --- above it";
+  throw new ConfigError(file, [{ path: `line ${second.line}`, detail }]);
 }
 
 /**
@@ -34,25 +49,31 @@ export function parseYaml(file: string, text: string, options: ParseOptions = {}
 export function parseDocuments(
   file: string,
   text: string,
-  { secret, kubernetes }: ParseOptions = {},
+  { secret, kubernetes, marksAmbiguous, limit }: ParseOptions = {},
 ): { line: number; content: unknown }[] {
+  assertParsable(file, text, limit ?? (kubernetes ? inputLimits.manifest : inputLimits.yaml));
   const lines = new LineCounter();
+  const customTags = (tags: Tags) => (marksAmbiguous ? [ambiguousTag, ...tags] : tags);
   const documents = parseStream(file, text, {
     lineCounter: lines,
     prettyErrors: false,
     logLevel: "silent",
     ...(kubernetes
       ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
-      : { merge: true }),
+      : { merge: true, customTags }),
   });
+  const budget = { size: inputLimits.aliasedSize, aliases: inputLimits.aliases };
+  const assertNone = (problems: readonly SyntaxProblem[]) => {
+    const described = problems.map(({ offset, reason }) => ({
+      path: `line ${lines.linePos(offset).line}`,
+      detail: `is not valid YAML: ${reason}`,
+    }));
+    if (described.length > 0) throw new ConfigError(file, described);
+  };
   const problems = documents.flatMap(({ errors }) =>
-    errors.map(({ message, code, pos }) => ({
-      path: `line ${lines.linePos(pos[0]).line}`,
-      detail: `is not valid YAML: ${secret ? code : message.split("\n", 1)[0]}`,
-    })),
+    errors.flatMap((error) => describeError(error, text, secret)),
   );
-  if (problems.length > 0) throw new ConfigError(file, problems);
-  const budget = { size: maxAliasedSize };
+  assertNone(problems);
   return documents.map((document) => {
     const { line } = lines.linePos(document.contents?.range[0] ?? 0);
     const refuse = (detail: string, node?: Node) => {
@@ -60,6 +81,7 @@ export function parseDocuments(
       return new ConfigError(file, [{ path, detail }]);
     };
     assertFiniteTree(document, budget, refuse);
+    assertNone(findKeyErrors(document, kubernetes));
     try {
       return { line, content: document.toJS({ maxAliasCount: -1 }) as unknown };
     } catch {
@@ -68,8 +90,70 @@ export function parseDocuments(
   });
 }
 
+/** Go's parsers refuse these too, apart from U+0085, which only they take for a line break. */
+const controlCharacter = /(?![\t\n\r])\p{Cc}/u;
+
+/** @throws {ConfigError} If a text is too large for its limit, or has a control character. */
+export function assertParsable(
+  file: string,
+  text: string,
+  limit: YamlLimit = inputLimits.yaml,
+): void {
+  const excess = findExcess(text, limit);
+  if (excess) throw new ConfigError(file, [{ path: "the file", detail: excess }]);
+  const index = text.search(controlCharacter);
+  if (index < 0) return;
+  const line = text.slice(0, index).split("\n").length;
+  const detail = "has a control character. Remove it, and save the file as UTF-8 text";
+  throw new ConfigError(file, [{ path: `line ${line}`, detail }]);
+}
+
+interface SyntaxProblem {
+  readonly offset: number;
+  readonly reason: string;
+}
+
+function describeError(
+  { code, message, pos: [offset] }: YAMLError,
+  text: string,
+  secret?: boolean,
+): SyntaxProblem[] {
+  // Go needs no space between a closing quote or bracket and a comment.
+  if (code === "MISSING_CHAR" && text[offset] === "#") return [];
+  if (code === "RESOURCE_EXHAUSTION") return [{ offset, reason: "it is nested too deeply" }];
+  const reason = secret ? code : truncate(message.split("\n", 1)[0] ?? "", 200);
+  const isOpenQuote = code === "MISSING_CHAR" && message.endsWith("quote");
+  return [{ offset, reason: isOpenQuote ? `${reason}. Add it, or indent the next line` : reason }];
+}
+
 /**
- * Parses a YAML stream into syntax trees, which hold their own syntax errors.
+ * Finds duplicate keys, and keys that are indented with no-break spaces, as web pages have them.
+ * Kubernetes and Helm take those spaces for a part of the key, and so does their dialect here.
+ */
+function findKeyErrors(document: Document, kubernetes?: boolean): SyntaxProblem[] {
+  const problems: SyntaxProblem[] = [];
+  visit(document, {
+    Map(_, { items }) {
+      const seen = new Set<unknown>();
+      for (const { key } of items) {
+        if (!isScalar(key)) continue;
+        const offset = key.range?.[0] ?? 0;
+        if (seen.has(key.value)) problems.push({ offset, reason: "Map keys must be unique" });
+        seen.add(key.value);
+        if (!kubernetes && key.type === "PLAIN" && key.source?.startsWith("\u00a0"))
+          problems.push({
+            offset,
+            reason: "it is indented with no-break spaces. Use plain spaces",
+          });
+      }
+    },
+  });
+  return problems;
+}
+
+/**
+ * Parses a YAML stream into syntax trees, which hold their own syntax errors. Duplicate keys are
+ * not among those, because the library takes quadratic time to find them.
  *
  * @throws {ConfigError} If the text is nested so deeply that the parser fails.
  */
@@ -79,7 +163,7 @@ export function parseStream(
   options: Parameters<typeof parseAllDocuments>[1],
 ): Document.Parsed[] {
   try {
-    return parseAllDocuments(text, options);
+    return parseAllDocuments(text, { ...options, uniqueKeys: false });
   } catch (error) {
     // The parser recurses once per level of indentation that ends.
     if (!(error instanceof RangeError)) throw error;

@@ -63,7 +63,7 @@ export const objectNameOf = ({ content }: SourceDocument) => stringAt(content, "
 
 /** Returns `<file>:<line>` of a document, or of the last of `needles`, searched for in order. */
 export function locate({ file, text, line }: SourceDocument, ...needles: string[]): string {
-  const lines = text.split("\n");
+  const lines = needles.length > 0 ? text.split("\n") : [];
   let current = line - 1;
   for (const needle of needles) {
     const rest = lines.slice(current);

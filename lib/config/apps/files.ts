@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import { ConfigError } from "../../util/config-error.ts";
 import { UnreadableError } from "../../util/files.ts";
+import { inputLimits } from "../../util/input-limits.ts";
 import { exists, isFolder, readText } from "../../util/reader.ts";
 import { dnsLabel } from "../../util/strings.ts";
 import { isMapping } from "../../util/values.ts";
@@ -17,13 +18,13 @@ export const existsIn = (root: string, path: string) => exists(resolve(root, pat
 export function readPlainYaml(root: string, file: string): Record<string, unknown> {
   if (!existsIn(root, file)) return {};
   const text = readText(root, file);
+  const content = parseYaml(file, text, { kubernetes: true, limit: inputLimits.yaml }) ?? {};
   const problems = referencesIn(file, text).map(({ where }) => ({
     path: where,
     detail: "secrets are not filled in here. Put a Secret in manifests/, and refer to it by name",
   }));
   if (problems.length > 0) throw new ConfigError(file, problems);
 
-  const content = parseYaml(file, text, { kubernetes: true }) ?? {};
   if (!isMapping(content))
     throw new ConfigError(file, [{ path: "the file", detail: "expected a mapping" }]);
   assertPlainData(file, content);

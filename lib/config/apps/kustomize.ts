@@ -1,7 +1,9 @@
 /** Reads what `kubectl apply` takes: a file, a folder or a kustomization. */
+
 import { basename, dirname, join, resolve } from "node:path";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
+import { inputLimits } from "../../util/input-limits.ts";
 import { isFolder, listFolder } from "../../util/reader.ts";
 import { isMapping } from "../../util/values.ts";
 import {
@@ -32,11 +34,13 @@ const includeKeys = ["resources", "bases", "components"];
 /** The keys that are evaluated here, without running kustomize. */
 const simpleKeys = ["apiVersion", "kind", "metadata", "namespace", ...includeKeys];
 
-/** A few kustomizations that each include the next one twice would otherwise never finish. */
-const maxPaths = 20_000;
+const maxPaths = inputLimits.includedPaths;
 
 /** Kinds in which kustomize's `namespace` changes more than the metadata. */
 const refersToNamespaces = /RoleBinding|WebhookConfiguration|APIService|CustomResourceDefinition/;
+
+/** Whether a file is read as a manifest of its folder. */
+export const isManifestFile = (name: string): boolean => /\.(ya?ml|json)$/.test(name);
 
 /** Whether a path has one of the file names that kustomize looks for. */
 export const isKustomizationFile = (path: string) => kustomizationFiles.includes(basename(path));
@@ -70,7 +74,7 @@ function buildPath(walk: Walk, path: string): Build {
     return { objects: documents, sources: documents };
   }
   const entries = listFolder(root, path).filter(
-    (entry) => entry.isDirectory() || /\.(ya?ml|json)$/.test(entry.name),
+    (entry) => entry.isDirectory() || isManifestFile(entry.name),
   );
   return buildAll(entries, ({ name }) => buildPath(walk, join(path, name)));
 }

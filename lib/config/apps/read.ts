@@ -11,6 +11,8 @@
 import { join } from "node:path";
 import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { refuseUnread } from "../unread-files.ts";
 import {
   combineDeclarations,
   type Declaration,
@@ -27,6 +29,7 @@ import { declareObjects, readManifests, readReferencedManifests } from "./read-m
 import { readRelease } from "./read-release.ts";
 import { fluxFileSchema } from "./schemas.ts";
 import { type Apps, type Release, releaseKeyOf } from "./types.ts";
+import { findUnreadAppFiles } from "./unread-files.ts";
 
 /**
  * Reads app folders. Each adds to the ones before it. No secret is resolved.
@@ -50,6 +53,14 @@ export function readApps(root: string, folders: string | readonly string[]): App
   );
   for (const folder of [folders].flat())
     declarations.push(...readAppFolder(reading, folder, releasesIn(declarations)));
+  for (const folder of [folders].flat())
+    errors.collect(() => refuseUnread(root, "apps", findUnreadAppFiles(root, folder)));
+  for (const { message } of reading.tree.repository.undecodable) {
+    const text = `${message}, or phoebe cannot find Flux's objects in it`;
+    // Such a file may hold what another error calls missing.
+    if (errors.hasErrors) errors.add(new UserError(text));
+    else warnings.add(text);
+  }
   errors.throwIfAny();
   return {
     ...combineDeclarations(declarations),

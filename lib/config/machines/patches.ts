@@ -1,6 +1,5 @@
 /** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
 
-import { basename, dirname, join } from "node:path";
 import {
   defaultForm,
   deletion,
@@ -17,8 +16,8 @@ import {
 import { pathOf } from "../../machine-config/lookup.ts";
 import { controlPlaneTaint } from "../../machine-config/node-metadata.ts";
 import type { Form } from "../../machine-config/settings/row.ts";
-import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../util/config-error.ts";
-import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";
+import { ErrorCollector } from "../../util/config-error.ts";
+import { readText } from "../../util/reader.ts";
 import { isMapping } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { replaceScalars } from "../../util/yaml-scalars.ts";
@@ -27,6 +26,7 @@ import { withoutSopsMetadata } from "../secrets/references.ts";
 import { findOverriddenValues } from "./overridden-values.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
 import { PatchError } from "./patch-error.ts";
+import { listPatches, patchDirectoriesOf } from "./patch-files.ts";
 
 /** A strategic merge patch. */
 export interface Patch {
@@ -42,21 +42,6 @@ export interface ParsedPatch extends Patch {
   readonly documents: readonly unknown[];
   readonly usages: readonly FileUsage[];
 }
-
-/** Returns the folders of a node's patches, in merge order. */
-export const patchFoldersOf = ({
-  role,
-  groups,
-  hostname,
-}: Pick<Node, "role" | "groups" | "hostname">) => [
-  "global",
-  role === "controlplane" ? "controller" : "worker",
-  ...groups.map((name) => `groups/${name}`),
-  `nodes/${hostname}`,
-];
-
-/** Returns the directories of `phoebe:patches`. */
-export const patchDirectoriesOf = ({ patches = [] }: Pick<Cluster, "patches">) => [patches].flat();
 
 /**
  * Parses one of the user's patch files. It accepts the key `$$patch`, which is how talhelper's
@@ -87,21 +72,16 @@ export function readPatches(
   cluster: Cluster,
   installerImages: ReadonlyMap<string, string>,
 ): Map<string, Patch[]> {
-  const directories = patchDirectoriesOf(cluster);
-  const files = directories.flatMap((folder) => listPatchFiles(root, folder, cluster.nodes));
-  const groups = directories.flatMap((folder) => listSubfolders(root, join(folder, "groups")));
-  assertGroupsExist(cluster.nodes, groups);
-
+  const { all, byNode } = listPatches(root, cluster);
   const errors = new ErrorCollector();
-  const parsed = files
-    .flatMap((file) => errors.collect(() => parsePatchFile(file, readText(root, file))) ?? [])
-    .filter(hasContent);
-  const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
+  const parsed = new Map(
+    all.map((file) => [file, errors.collect(() => readPatchFile(root, file))]),
+  );
 
   const patches = cluster.nodes.map((node): [string, Patch[]] => {
-    const layered = patchFoldersOf(node).flatMap((layer) =>
-      directories.flatMap((folder) => byFolder.get(join(folder, layer)) ?? []).sort(byName),
-    );
+    const layered = (byNode.get(node.hostname) ?? [])
+      .flatMap((file) => parsed.get(file) ?? [])
+      .filter(hasContent);
     const image = installerImages.get(node.hostname) ?? "";
     return [
       node.hostname,
@@ -110,62 +90,6 @@ export function readPatches(
   });
   errors.throwIfAny();
   return new Map(patches);
-}
-
-const byName = (a: Patch, b: Patch) =>
-  Number(basename(a.file) > basename(b.file)) - Number(basename(a.file) < basename(b.file));
-
-/** Lists the patches in a directory that apply to a declared node, relative to the project. */
-function listPatchFiles(root: string, folder: string, nodes: readonly Node[]): string[] {
-  if (!exists(join(root, folder))) {
-    throw new ConfigError("configuration", [
-      { path: "patches", value: folder, detail: "there is no such folder" },
-    ]);
-  }
-  const files = listTree(root, folder)
-    .filter((file) => /\.(ya?ml|json)$/.test(file))
-    .sort();
-  const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
-
-  const problems = files.flatMap((file): Problem[] => {
-    const [path, layer] = [join(folder, file), dirname(file)];
-    if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
-    // Allow folders that no node uses: an entry may be commented out during a repair.
-    if (layers.includes(layer) || /^(nodes|groups)\/[^/]+$/.test(layer)) return [];
-    const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
-    return [{ path, detail: `no node takes patches from this folder${hint}` }];
-  });
-  if (problems.length > 0) throw new ConfigError("patches", problems);
-  return files.filter((file) => layers.includes(dirname(file))).map((file) => join(folder, file));
-}
-
-/** Refuses a group without a folder, because a misspelled name would silently remove patches. */
-function assertGroupsExist(nodes: readonly Node[], folders: readonly string[]): void {
-  const problems = nodes.flatMap(({ groups }, index) =>
-    groups
-      .filter((name) => !folders.includes(name))
-      .map((name) => ({
-        path: `nodes[${index}].groups`,
-        value: name,
-        detail: `has no folder groups/${name}/ in phoebe:patches${didYouMean(name, folders)}`,
-      })),
-  );
-  if (problems.length > 0) throw new ConfigError("configuration", problems);
-}
-
-const listSubfolders = (root: string, folder: string) =>
-  exists(join(root, folder)) ? listFolder(root, folder).map(({ name }) => name) : [];
-
-/** Lists everything below a folder, by relative path. */
-export function listTree(root: string, folder: string, depth = 1): string[] {
-  return listFolder(root, folder).flatMap((entry) => {
-    const path = join(folder, entry.name);
-    // A layer may be a link to another. Deeper links are not followed, so a cycle of links ends.
-    const descends =
-      entry.isSymbolicLink() && depth <= 2 ? isFolder(root, path) : entry.isDirectory();
-    const below = descends ? listTree(root, path, depth + 1) : [];
-    return [entry.name, ...below.map((name) => join(entry.name, name))];
-  });
 }
 
 /**
@@ -198,29 +122,13 @@ export function findFormCause(patches: readonly Patch[], setting: TwoFormSetting
   return { file, path: key ? `${path}.${key}` : path };
 }
 
-/** Warns of patches that are not read: templates, and those of undeclared nodes and groups. */
-export const patchWarnings = (root: string, cluster: Cluster): Problem[] =>
-  patchDirectoriesOf(cluster).flatMap((folder) => findUnread(root, folder, cluster.nodes));
-
-function findUnread(root: string, patches: string, nodes: readonly Node[]): Problem[] {
-  const findUnused = (folder: string, declared: readonly string[], problem: string) =>
-    listSubfolders(root, join(patches, folder))
-      .filter((name) => !declared.includes(name))
-      .map((name) => ({
-        path: join(patches, folder, name),
-        detail: `${problem} ${name}${didYouMean(name, declared)}`,
-      }));
-  const hostnames = nodes.map(({ hostname }) => hostname);
-  const groups = nodes.flatMap((node) => node.groups);
-  const templates = listTree(root, patches).filter((file) => /\.ya?ml\.(tpl|tmpl|j2)$/.test(file));
-  return [
-    ...templates.map((file) => ({
-      path: join(patches, file),
-      detail: "is not read, because phoebe has no templates. Write its result into a .yaml file",
-    })),
-    ...findUnused("nodes", hostnames, "no node is called"),
-    ...findUnused("groups", groups, "no node is in the group"),
-  ];
+function readPatchFile(root: string, file: string): ParsedPatch {
+  const patch = parsePatchFile(file, readText(root, file));
+  if (patch.documents.every((content) => typeof content === "object")) return patch;
+  const detail =
+    "expected a mapping, such as machine: {…}. If this should be a symbolic link, check it out " +
+    "again with git's core.symlinks";
+  throw new PatchError([{ path: file, detail }]);
 }
 
 /**

@@ -28,7 +28,7 @@ import { readExternalFile } from "../../util/reader.ts";
 import { redacted } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
 import { minorOf } from "../../util/versions.ts";
-import { replaceScalars } from "../../util/yaml-scalars.ts";
+import { replaceScalars, scalarsIn } from "../../util/yaml-scalars.ts";
 import { checkTools } from "../check-tools.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { type Bundle, bundleValues } from "../secrets/bundle.ts";
@@ -195,9 +195,10 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
   await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
   const rendered = await render(options, patches).catch(async (error) => {
     if (!(error instanceof UserError) || patches.length === 0) throw error;
-    throw new PatchError([
-      { path: await findFailingPatch(options, patches), detail: error.message },
-    ]);
+    const { file: path, text } = await findFailingPatch(options, patches);
+    const hasMergeKey = scalarsIn(text).some(({ isKey, value }) => isKey && value === "<<");
+    const hint = hasMergeKey ? "\nTalos refuses most merge keys (<<). Write their values out." : "";
+    throw new PatchError([{ path, detail: error.message + hint }]);
   });
   // It has the decrypted values of `secure:` settings.
   writeAtomically(file, JSON.stringify(rendered), 0o600);
@@ -205,9 +206,9 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
 }
 
 /**
- * Returns the file of the patch that talosctl refuses, which its error does not name. Patches are
- * dropped from the end until the error changes, because an earlier patch may be valid only together
- * with a later one.
+ * Returns the patch that talosctl refuses, which its error does not name. It bisects to
+ * the patch with which that very error appears. A different error does not count, because an earlier
+ * patch may be valid only together with a later one.
  */
 async function findFailingPatch(options: RenderOptions, patches: readonly Patch[]) {
   const errorWith = (count: number) =>
@@ -215,10 +216,14 @@ async function findFailingPatch(options: RenderOptions, patches: readonly Patch[
       () => undefined,
       ({ message }: Error) => message,
     );
-  let count = patches.length;
-  const error = await errorWith(count);
-  while (count > 1 && (await errorWith(count - 1)) === error) count--;
-  return (patches[count - 1] as Patch).file;
+  let [without, failing] = [0, patches.length];
+  const error = await errorWith(failing);
+  while (failing - without > 1) {
+    const middle = Math.floor((without + failing) / 2);
+    if ((await errorWith(middle)) === error) failing = middle;
+    else without = middle;
+  }
+  return patches[failing - 1] as Patch;
 }
 
 // The secrets for later Talos versions include an RSA key, which takes about a second to generate.

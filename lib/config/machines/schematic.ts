@@ -1,10 +1,12 @@
 /** Reads Image Factory schematics, and computes their IDs and image names offline. */
+
 import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
 import { readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { isMapping, sortKeys } from "../../util/values.ts";
 import { parseYaml } from "../../util/yaml.ts";
+import { findAmbiguous } from "../../util/yaml-dialect.ts";
 import { scalarsIn } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { isEncrypted, locationOf } from "../secrets/references.ts";
@@ -119,7 +121,10 @@ function assertNoReferences(file: string, text: string): void {
 
 /** Reads a schematic, and computes its ID as Image Factory does. */
 export function parseSchematic(file: string, text: string): DeclaredSchematic {
-  const { overlay, customization } = parseWith(schematicSchema, parseYaml(file, text) ?? {}, file);
+  const content = parseYaml(file, text, { marksAmbiguous: true }) ?? {};
+  const ambiguous = findAmbiguous(content, "Image Factory");
+  if (ambiguous.length > 0) throw new ConfigError(file, ambiguous);
+  const { overlay, customization } = parseWith(schematicSchema, content, file);
   const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } =
     customization ?? {};
   // Image Factory encodes keys in this order, and omits empty and default values.

@@ -6,10 +6,11 @@ import { z } from "zod";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
+import { shellPath } from "../../util/command-line.ts";
 import { ConfigError, type Problem, parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { readArgument } from "../../util/files.ts";
-import { readExternalFile, readText } from "../../util/reader.ts";
+import { readExternalText, readText } from "../../util/reader.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { valueAt } from "../../util/values.ts";
 import { parseDocuments, parseYaml } from "../../util/yaml.ts";
@@ -97,12 +98,12 @@ export function readSecretsFile(
   if (!existsSync(path)) {
     const detail =
       "there is no such file. For a running cluster, copy it from your backup, or " +
-      `${currentSecretsAdvice}. For a new one, run talosctl gen secrets -o ${file}. To run a ` +
+      `${currentSecretsAdvice}. For a new one, run talosctl gen secrets -o ${shellPath(file)}. To run a ` +
       "command, set { command: [program, argument, …] }";
     throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
   }
 
-  const text = withoutSopsMetadata(readExternalFile(path).toString());
+  const text = withoutSopsMetadata(readExternalText(path));
   const content = parseYaml(file, text, { secret: true });
   if (isReference(content)) return { file, text, warnings: [] };
 
@@ -161,7 +162,7 @@ function identifiersOf(root: string, source: unknown): string[] {
   if (typeof source !== "string") return [JSON.stringify(source)];
   const path = resolve(root, source);
   if (!existsSync(path)) return [path];
-  const values = scalarsIn(withoutSopsMetadata(readExternalFile(path).toString()))
+  const values = scalarsIn(withoutSopsMetadata(readExternalText(path)))
     .filter(({ isKey, value }) => !isKey && value.length > 8)
     .map(({ value }) => value);
   return [path, ...values];
@@ -321,10 +322,7 @@ export function checkValuesFiles(
 }
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
-function parseValuesFile(
-  path: string,
-  text = readExternalFile(path).toString(),
-): SecretsByReference {
+function parseValuesFile(path: string, text = readExternalText(path)): SecretsByReference {
   const content = parseYaml(path, text, { secret: true });
   // The error names no key, because the path may be a link to any file.
   const values = z.record(z.string(), z.string());
@@ -399,7 +397,7 @@ async function decryptFile(root: string, file: string): Promise<[string, string]
   const path = resolve(root, file);
   const decrypted = await runSops(root, file);
   return pairValues(
-    parseDocuments(file, withoutSopsMetadata(readExternalFile(path).toString()), { secret: true }),
+    parseDocuments(file, withoutSopsMetadata(readExternalText(path)), { secret: true }),
     parseDocuments(file, decrypted, { secret: true }),
   );
 }

@@ -37,7 +37,7 @@ export function findSecretSpans(
 ): Span[] | undefined {
   const spans: Span[] = [];
   let hasAlias = false;
-  for (const document of parseAllDocuments(text, { logLevel: "silent" })) {
+  for (const document of parseAllDocuments(text, { logLevel: "silent", uniqueKeys: false })) {
     if (document.errors.length > 0) return undefined;
     visit(document, {
       Alias() {
@@ -72,7 +72,7 @@ const commentLines = /(?<=(?:^|\s)#)(?! Source: \S+$).*(?:\s*\n[ \t]*#.*)*/gm;
  * @param values - The result of {@link findSecretSpans}.
  */
 export function findSecretComments(text: string, values: readonly Span[]): Span[] {
-  const documents = parseAllDocuments(text, { logLevel: "silent" });
+  const documents = parseAllDocuments(text, { logLevel: "silent", uniqueKeys: false });
   // A "#" within quotes or within a secret value starts no comment.
   const characters = text.split("");
   for (const { start, end } of values) characters.fill("x", start, end);

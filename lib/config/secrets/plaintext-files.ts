@@ -1,6 +1,8 @@
 /** Keeps files that hold secrets in plain text away from git and from other users. */
+
 import { existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
+import { shellPath } from "../../util/command-line.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { findGitRoot, isIgnored, isInRepository, listFiles, runGit } from "../../util/git.ts";
 
@@ -91,7 +93,7 @@ function describeRisk(risk: CommitRisk): string {
       return `git does not ignore it. Add ${path} to .gitignore, or keep it outside the repository`;
     case "tracked":
       return (
-        `git tracks it. Run git rm --cached ${path}, and add it to .gitignore. ` +
+        `git tracks it. Run git rm --cached ${shellPath(path)}, and add it to .gitignore. ` +
         "If secrets were ever committed, rotate them"
       );
     case "unknown":
@@ -108,6 +110,6 @@ function describeRisk(risk: CommitRisk): string {
  */
 export function fileModeWarnings(root: string, file: string): Problem[] {
   if ((statSync(resolve(root, file)).mode & 0o066) === 0) return [];
-  const detail = `holds secrets in plain text, and is open to other users. Run chmod 600 ${file}`;
+  const detail = `holds secrets in plain text, and is open to other users. Run chmod 600 ${shellPath(file)}`;
   return [{ path: file, detail }];
 }

@@ -2,10 +2,10 @@
 
 import { realpathSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import { listTree, patchDirectoriesOf, patchFoldersOf } from "../../config/machines/patches.ts";
+import { patchDirectoriesOf, patchFoldersOf } from "../../config/machines/patch-files.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { attempt, UserError } from "../../util/errors.ts";
-import { exists, isFolder, readText } from "../../util/reader.ts";
+import { exists, isFolder, listTree, readText } from "../../util/reader.ts";
 import { stringsIn, valueAt } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 

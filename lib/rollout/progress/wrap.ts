@@ -18,8 +18,8 @@ const unbreakablePatterns = [
   // A patch to copy, such as `{machine: {install: {wipe: false}}}`.
   /\{.{0,500}\}/,
   // Any other command, from a lead-in such as "run " to the end of its clause. A line that begins
-  // with "phoebe " is taken to be a sentence.
-  /(?<=^|[Rr]un |with |: |\()(phoebe|pulumi|kubectl|talosctl|helm|sops|git|npm)(?<!^phoebe) .*?(?=[.,;)] |$)/,
+  // with "phoebe " is taken to be a sentence. A clause does not end within a quoted argument.
+  /(?<=^|[Rr]un |with |: |\()(phoebe|pulumi|kubectl|talosctl|helm|sops|git|npm|chmod)(?<!^phoebe) (?:(?<= |\\')'[^']*'|.)*?(?=[.,;)] |$)/,
   // A first word that is too short for a line of its own, such as a list's marker.
   /^\S{1,3} /,
 ];

@@ -4,7 +4,7 @@
  * rendered config still differs, `escalate` switches to a more forceful way of writing the value.
  */
 import { isDeepStrictEqual as equal } from "node:util";
-import { patchFoldersOf } from "../../config/machines/patches.ts";
+import { patchFoldersOf } from "../../config/machines/patch-files.ts";
 import type { Node } from "../../config/schema.ts";
 import {
   deletion,

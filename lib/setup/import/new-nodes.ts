@@ -1,7 +1,8 @@
 /** Makes the shared patches of an import valid for nodes that are added later. */
 import { dirname } from "node:path";
 import { plainSchematic } from "../../clients/talos/api.ts";
-import { type ParsedPatch, patchFoldersOf, withBasePatch } from "../../config/machines/patches.ts";
+import { patchFoldersOf } from "../../config/machines/patch-files.ts";
+import { type ParsedPatch, withBasePatch } from "../../config/machines/patches.ts";
 import { fillConfig, renderConfigs } from "../../config/machines/render.ts";
 import { installerImage } from "../../config/machines/schematic.ts";
 import type { Cluster, Node } from "../../config/schema.ts";

@@ -3,16 +3,16 @@ import { existsSync, globSync, lstatSync, readdirSync, statSync } from "node:fs"
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { generatedTag } from "../../config/machines/overridden-values.ts";
-import { listTree } from "../../config/machines/patches.ts";
 import {
   findMainFiles,
   findTopLevelValue,
   mainFiles as mainFileNames,
 } from "../../config/previous-tools.ts";
 import { attempt, UserError } from "../../util/errors.ts";
+import { isNeverInput } from "../../util/file-names.ts";
 import { explainFailure } from "../../util/files.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
-import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
+import { exists, listTree, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
 
@@ -128,7 +128,7 @@ export const isAmong = (paths: readonly string[], path: string) =>
 /** A directory of patches that the repository already has. Paths are relative to the project. */
 export interface OwnPatches {
   readonly directory: string;
-  /** All that phoebe would read or warn of, including what git ignores. */
+  /** All that phoebe would read, refuse or warn of, including what git ignores. */
   readonly files: readonly string[];
 }
 
@@ -136,8 +136,7 @@ export interface OwnPatches {
 export function findOwnPatches(root: string, oldFiles: readonly string[]): OwnPatches | undefined {
   for (const path of oldFiles.filter((each) => each.endsWith("/") && isInside(".", each))) {
     const tree = attempt(() => listTree(root, path));
-    const names =
-      tree instanceof UserError ? [] : tree.filter((name) => /\.(ya?ml|json)\b/.test(name));
+    const names = tree instanceof UserError ? [] : tree.filter((name) => !isNeverInput(name));
     if (names.some((name) => /^(global|controller|worker|nodes|groups)\//.test(name)))
       return { directory: path.slice(0, -1), files: names.map((name) => join(path, name)) };
   }

@@ -6,12 +6,12 @@
 import { basename, dirname, relative } from "node:path";
 import { type Document, isMap, parseAllDocuments, visit } from "yaml";
 import { shortName } from "../../config/machines/patch-checks.ts";
+import { patchFoldersOf } from "../../config/machines/patch-files.ts";
 import {
   hasContent,
   type ParsedPatch,
   parsePatch,
   parsePatchFile,
-  patchFoldersOf,
 } from "../../config/machines/patches.ts";
 import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
 import { referencesInPatch } from "../../config/secrets/references.ts";
@@ -277,7 +277,10 @@ const stackSettings = [...entrySettings, "automaticHostname", "clusterName", "en
  * @returns Undefined if the text has an alias, which may refer to a removed value.
  */
 function withoutStackSettings(text: string): string | undefined {
-  const documents = parseAllDocuments(text, { logLevel: "silent" }) as Document[];
+  const documents = parseAllDocuments(text, {
+    logLevel: "silent",
+    uniqueKeys: false,
+  }) as Document[];
   const paths = stackSettings.flatMap((name) => pathsOf(name)).map((path) => path.split("."));
   const edited = documents.filter((document) => {
     const kind = document.get("kind");

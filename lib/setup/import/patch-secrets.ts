@@ -12,7 +12,7 @@ import {
 } from "../../config/secrets/bundle.ts";
 import type { SecretsByReference } from "../../config/secrets/references.ts";
 import { UserError } from "../../util/errors.ts";
-import { readExternalFile, readOptionalText } from "../../util/reader.ts";
+import { readExternalText, readOptionalText } from "../../util/reader.ts";
 import { pluralize } from "../../util/strings.ts";
 import { valueAt } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
@@ -118,7 +118,7 @@ const keyForms: Record<string, (key: Record<string, unknown>) => unknown> = {
 
 /** Returns a file's keys as a creation rule. Only a SOPS file in YAML or JSON has any groups. */
 function keysOf(path: string) {
-  const text = existsSync(path) && !path.endsWith(".env") ? readExternalFile(path).toString() : "";
+  const text = existsSync(path) && !path.endsWith(".env") ? readExternalText(path) : "";
   const metadata = valueAt(parseDocuments(path, text, { secret: true })[0]?.content, "sops");
   const groups = [metadata, ...listAt(metadata, "key_groups")].map((group) =>
     Object.entries(keyForms).flatMap(([type, convert]) => {

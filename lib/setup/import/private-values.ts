@@ -10,7 +10,7 @@ import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detec
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { listFiles } from "../../util/git.ts";
-import { exists, readExternalFile } from "../../util/reader.ts";
+import { exists, readExternalText } from "../../util/reader.ts";
 import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong, listOldInputs } from "./old-files.ts";
@@ -68,7 +68,7 @@ export async function readPrivateFiles(
   const ignored = unlisted.filter((path) => !inGit.includes(path));
   const encrypted = [
     ...[...files].filter(([path, text]) => isOld(path) || mayBePatch(text)),
-    ...inGit.map((path) => [path, readExternalFile(path).toString()] as const),
+    ...inGit.map((path) => [path, readExternalText(path)] as const),
   ]
     .filter(([path, text]) => needsSops(path, text) && !holdsClusterSecrets(text))
     .map(([path]) => resolve(root, path));
@@ -142,7 +142,7 @@ async function readPrivateFile(
   path: string,
   templates: readonly string[] = [],
 ): Promise<PrivateFile> {
-  const stored = readExternalFile(path).toString();
+  const stored = readExternalText(path);
   // A whole machine config is the old tool's output, and does not show which values are private.
   if (type === "ignored" && /^version: v1alpha1/m.test(stored) && /^ +ca:/m.test(stored))
     return { type, path, values: [], plaintexts: [] };

@@ -45,16 +45,24 @@ export const patchPathsIn = (text: string): string[] =>
   text.match(/(?<=["']@)[^"'\n]+(?=["'])/g) ?? [];
 
 /**
- * Reads the `talconfig.yaml` among the old files. One that is not valid YAML says nothing.
+ * Reads the `talconfig.yaml` among the old files. One that cannot be read says nothing.
  *
  * @param files - The texts of the repository's files, by their path from the project.
+ * @param warn - Is told why a `talconfig.yaml` cannot be read.
  */
 export function readTalconfig(
   oldFiles: readonly string[],
   files: ReadonlyMap<string, string>,
+  warn: (text: string) => void = () => {},
 ): Talconfig {
   const path = oldFiles.find((each) => basename(each).startsWith("talconfig.")) ?? "";
-  const parsed = attempt(() => parseYaml(path, withoutExpressions(files.get(path) ?? "")));
+  const parsed = attempt(() => {
+    const text = files.get(path);
+    if (path && text === undefined) throw new UserError(`git ignores ${path}, or it is hidden.`);
+    return parseYaml(path, withoutExpressions(text ?? ""), { secret: true });
+  });
+  if (parsed instanceof UserError)
+    warn(`The addresses, schematics and patches in ${path} are not used.\n${parsed.message}`);
   const content = parsed instanceof UserError ? {} : parsed;
   const nodes = listAt(content, "nodes");
   const hostnameOf = (node: unknown) => shortName(String(valueAt(node, "hostname")));

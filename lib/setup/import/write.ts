@@ -1,4 +1,5 @@
 /** Writes an imported stack into the project, without losing files that git cannot restore. */
+
 import { chmodSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -8,10 +9,16 @@ import { encryptedPatchSecretsFile, patchSecretsFile } from "../../config/secret
 import { assertKeptOutOfGit } from "../../config/secrets/plaintext-files.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { readStackFile } from "../../config/settings.ts";
+import { shellPath } from "../../util/command-line.ts";
 import { UserError } from "../../util/errors.ts";
 import { addIgnorePatterns, writeAtomically } from "../../util/files.ts";
 import { assertNoCommittedLink, listFiles, matchesIndex } from "../../util/git.ts";
-import { readExternalFile, readOptionalText, readText } from "../../util/reader.ts";
+import {
+  readExternalFile,
+  readExternalText,
+  readOptionalText,
+  readText,
+} from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { valueAt } from "../../util/values.ts";
 import { parseYaml, withoutAnchors } from "../../util/yaml.ts";
@@ -78,7 +85,7 @@ function secretFiles(
 ): Map<string, string> {
   const path = join(root, folder, secretsFile);
   const existing = existsSync(path)
-    ? parseYaml(path, readExternalFile(path).toString(), { secret: true })
+    ? parseYaml(path, readExternalText(path), { secret: true })
     : undefined;
   const id = isReference(existing) ? existing : valueAt(existing, "cluster", "id");
   // A 1Password or SOPS reference cannot be compared with the ID. For an existing stack, the
@@ -147,7 +154,7 @@ function assertStaged(root: string, paths: readonly string[]): void {
   if (existing.length === 0 || matchesIndex(root, existing)) return;
   throw new UserError(
     `The import would overwrite unstaged changes in ${existing.join(" or ")}. ` +
-      `Stage them first: git add ${existing.join(" ")}`,
+      `Stage them first: git add ${existing.map(shellPath).join(" ")}`,
   );
 }
 

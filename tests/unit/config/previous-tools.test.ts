@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parseCluster } from "../../../lib/config/cluster.ts";
-import { patchWarnings } from "../../../lib/config/machines/patches.ts";
+import { patchWarnings } from "../../../lib/config/machines/patch-files.ts";
 import { previousToolWarnings, variableWarnings } from "../../../lib/config/previous-tools.ts";
 import { defaultSettings, git, project } from "../../support/project.ts";
 

@@ -57,3 +57,35 @@ test("oversized integers and duplicate keys are refused with their line", () => 
   // For a duplicate key, kubectl uses the last value, but Flux rejects the file.
   expect(() => read("a: 1\na: 2\n")).toThrow("line 2: is not valid YAML: Map keys must be unique");
 });
+
+test.each<[string, unknown]>([
+  ["a: 2 lines\n\n  of text\n", { a: "2 lines\nof text" }],
+  ["a: 1\u00a0", { a: "1\u00a0" }],
+  ["a: !!float 1", { a: 1 }],
+  ['a: "b"#comment', { a: "b" }],
+  ["a: 1\n---\n", { a: 1 }],
+  ["# comment\n---\na: 1\n...\n---\n# comment\n", { a: 1 }],
+])("%j is read as Helm reads it", (text, value) => {
+  expect(read(text)).toEqual(value);
+});
+
+test.each([
+  ["a: 1\n---\n---\nb: 2", "line 4: starts a second document"],
+  ["a\0:\0 \0b\0", "line 1: has a control character. Remove it, and save the file as UTF-8"],
+  ["a:\n\u00a0\u00a0b: c", "line 2: is not valid YAML: it is indented with no-break spaces"],
+  ['a:\n  b: "one\n  two"', "Add it, or indent the next line"],
+  [`a: ${"x".repeat(2 ** 22)}`, "the file: is larger than 4 MiB"],
+  ["- a\n".repeat(100_000), "the file: has more than 400,000 YAML tokens"],
+  [`- &a a\n${"- *a\n".repeat(10_001)}`, "has too many aliases"],
+])("a refusal gives its cause: %#", (text, message) => {
+  expect(() => parseYaml("a.yaml", text)).toThrow(message);
+});
+
+test("a file with an error in every line gets a short message", () => {
+  expect(() => read("@ a: b: c\n".repeat(1000))).toThrow(/^.{0,4000}\n {2}and \d+ more$/s);
+});
+
+test("a duplicate among 40,000 keys is found without comparing all pairs", () => {
+  const keys = Array.from({ length: 40_000 }, (_, index) => `k${index}: v\n`).join("");
+  expect(() => read(`${keys}k0: v\n`)).toThrow("line 40001: is not valid YAML: Map keys");
+});

@@ -2,7 +2,7 @@
 import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join, matchesGlob, relative, resolve, sep } from "node:path";
 import { attempt, UserError } from "../../../util/errors.ts";
-import { UnreadableError } from "../../../util/files.ts";
+import { EncodingError, UnreadableError } from "../../../util/files.ts";
 import { findGitRoot, listFiles } from "../../../util/git.ts";
 import { readOptionalText, readText, resolveInRepository } from "../../../util/reader.ts";
 import {
@@ -29,6 +29,8 @@ export function foldersBetween(top: string, folder: string): string[] {
   return [top, ...names.map((_, index) => join(top, ...names.slice(0, index + 1)))];
 }
 
+const isYaml = (path: string) => /\.ya?ml$/.test(path);
+
 /** The YAML files around a project. Paths are absolute. Files are read and parsed on demand. */
 export class Repository {
   /** The folder of `Pulumi.yaml`. */
@@ -36,6 +38,7 @@ export class Repository {
   /** The root of the git repository, or the project if there is none. */
   readonly gitRoot: string;
   #texts: Map<string, string> | undefined;
+  readonly #undecodable = new Map<string, EncodingError>();
   readonly #documents = new Map<string, SourceDocument[]>();
 
   constructor(projectRoot: string) {
@@ -46,11 +49,19 @@ export class Repository {
   /** The text of every YAML file and template that is neither ignored nor hidden, by path. */
   get texts(): ReadonlyMap<string, string> {
     this.#texts ??= new Map(
-      this.#listPaths().flatMap((path) =>
-        unlessUnreadable(() => [[path, readText(this.projectRoot, path)] as const]),
-      ),
+      this.#listPaths().flatMap((path) => {
+        const text = attempt(() => readText(this.projectRoot, path));
+        if (text instanceof EncodingError && isYaml(path)) this.#undecodable.set(path, text);
+        // Most files have nothing to do with the stack, so one that cannot be read is skipped.
+        return text instanceof UserError ? [] : [[path, text] as const];
+      }),
     );
     return this.#texts;
+  }
+
+  /** The errors of the YAML files that `texts` has skipped, because they are not UTF-8. */
+  get undecodable(): EncodingError[] {
+    return [...this.#undecodable.values()];
   }
 
   #listPaths(): string[] {
@@ -76,7 +87,7 @@ export class Repository {
     const matches = (text: string) =>
       words.every((word) => (typeof word === "string" ? text.includes(word) : word.test(text)));
     return [...this.texts]
-      .filter(([path, text]) => /\.ya?ml$/.test(path) && matches(text))
+      .filter(([path, text]) => isYaml(path) && matches(text))
       .flatMap(([path]) => this.documentsIn(path));
   }
 
@@ -135,8 +146,8 @@ export class Repository {
    */
   scan(folder: string): string[] {
     if (findKustomization(folder)) return [folder];
-    const entries = [...this.texts.keys()]
-      .filter((path) => path.startsWith(folder + sep) && /\.ya?ml$/.test(path))
+    const entries = [...this.texts.keys(), ...this.#undecodable.keys()]
+      .filter((path) => path.startsWith(folder + sep) && isYaml(path))
       .map((path) => foldersBetween(folder, dirname(path)).find(findKustomization) ?? path);
     return [...new Set(entries)].filter(
       (path) => !this.#isIgnored(findKustomization(path) ?? path),
@@ -166,7 +177,6 @@ function matchesPattern(file: string, line: string): boolean {
   return matchesGlob(file, `${glob}/**`) || (!line.endsWith("/") && matchesGlob(file, glob));
 }
 
-/** Most files have nothing to do with the stack, so one that cannot be read is skipped. */
 function unlessUnreadable<T>(read: () => T[]): T[] {
   try {
     return read();

@@ -34,8 +34,13 @@ function build(kustomization: string, files: Record<string, string> = {}, script
 const generator = "configMapGenerator: [{ name: a, files: [/proc/self/environ] }]";
 
 test.each([
-  ["a carriage return", `namePrefix: a-\n# comment\r${generator}\n`],
-  ["a next-line character", `namePrefix: a-\n# comment\u0085${generator}\n`],
+  ["\r", "must be a relative path"],
+  ["\u0085", "has a control character"],
+])("what follows %j in a comment is checked, or refused", (lineEnd, message) => {
+  expect(() => build(`namePrefix: a-\n# comment${lineEnd}${generator}\n`)).toThrow(message);
+});
+
+test.each([
   ["a line separator", `namePrefix: a-\n# comment\u2028${generator}\n`],
   ["a second document", `namePrefix: a-\n---\n${generator}\n`],
   [

@@ -148,7 +148,7 @@ describe("a manifests/ folder accepts", () => {
     [
       "only the files that a kustomization lists",
       {
-        "kustomization.yaml": "{ namespace: shop, resources: [a.yaml] }",
+        "kustomization.yaml": "{ namespace: shop, resources: [a.yaml] } # not b.yaml",
         "a.yaml": item,
         "b.yaml": item,
       },

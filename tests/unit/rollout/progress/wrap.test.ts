@@ -25,3 +25,8 @@ test("a quoted value of --erase-data stays on one line", () => {
   const option = `     --erase-data 'w1:/var/${words(20)}' \\`;
   expect(wrap(option)).toEqual([option]);
 });
+
+test("a command with a quoted path stays on one line", () => {
+  const command = String.raw`chmod 600 'home (old) lab/anna'\''s, new secrets.yaml'`;
+  expect(wrap(`${words(16)} Run ${command}`).at(-1)).toBe(`  ${command}`);
+});
