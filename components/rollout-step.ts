@@ -19,12 +19,15 @@ export class Rollout {
   /** The credentials for the Talos API. */
   readonly credentials: pulumi.Input<Credentials>;
   readonly #runId = randomUUID();
+  /** Listing the steps again for each of them would take cubic time in the number of nodes. */
+  readonly #plannedSteps: readonly (PlannedStep | AppStep)[];
   readonly #resources = new Map<string, PromiseWithResolvers<readonly pulumi.Resource[]>>();
 
   constructor(planned: PlannedStack, credentials: pulumi.Input<Credentials>) {
     this.planned = planned;
     this.credentials = credentials;
-    for (const { name } of this.#steps()) this.#resources.set(name, Promise.withResolvers());
+    this.#plannedSteps = this.#steps();
+    for (const { name } of this.#plannedSteps) this.#resources.set(name, Promise.withResolvers());
   }
 
   /** Whether the plan has a step with this name. */
@@ -34,7 +37,8 @@ export class Rollout {
 
   /** Returns a step, given the releases that Pulumi's engine has changed before that step. */
   stepNamed(name: string, changedReleases?: readonly string[]): PlannedStep | AppStep {
-    const step = this.#steps(changedReleases).find((each) => each.name === name);
+    const steps = changedReleases?.length ? this.#steps(changedReleases) : this.#plannedSteps;
+    const step = steps.find((each) => each.name === name);
     if (!step) throw new Error(`the plan has no step ${name}`);
     return step;
   }
