@@ -217,3 +217,13 @@ test("a release needs the acceptance test to pass for the same commit", () => {
   const checkout = jobsOf("acceptance.yaml").qemu?.steps?.find(({ uses }) => uses);
   expect(checkout?.with?.ref).toContain("inputs.ref");
 });
+
+test.each([" v1.14.7", " { value: v1.14.7}", "\r\n    value: 'v1.14.7'"])(
+  "Renovate finds the version %j in Pulumi.yaml",
+  (value) => {
+    const [talos] = JSON.parse(readFileSync("cli/renovate.json", "utf8")).customManagers;
+    expect("talos/Pulumi.yaml").toMatch(new RegExp(talos.managerFilePatterns[0].slice(1, -1)));
+    const found = `phoebe:talosVersion:${value}`.match(talos.matchStrings[0]);
+    expect(found?.groups?.currentValue).toBe("v1.14.7");
+  },
+);
