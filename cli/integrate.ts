@@ -1,12 +1,12 @@
-/**
- * `phoebe integrate`. The workflows' templates are the workflows of phoebe's repository.
- * There is then only one copy to test.
- */
+/** `phoebe integrate`: writes the configuration of other tools. */
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { type Document, parseDocument, type YAMLMap, type YAMLSeq } from "yaml";
-import { stackFiles } from "../lib/config/settings.ts";
+import type { Document } from "yaml";
+import { listLeaders } from "../lib/config/follows.ts";
+import { clusterSchema } from "../lib/config/schema.ts";
+import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { defaultVersions } from "../lib/setup/tool-releases.ts";
+import { parseWith } from "../lib/util/config-error.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
 import { locateInRepository } from "../lib/util/git.ts";
@@ -15,6 +15,7 @@ import { readText } from "../lib/util/reader.ts";
 import { newestKubernetesVersion, newestTalosVersion } from "./ci/command.ts";
 import type { Integration } from "./integrations.ts";
 import { print } from "./print.ts";
+import { previewWorkflow, upgradeWorkflow, type WorkflowStack } from "./workflows.ts";
 
 interface GeneratedFile {
   /** The file's absolute path. */
@@ -47,6 +48,19 @@ export async function integrate(tools: readonly Integration[]): Promise<void> {
 
 const readTemplate = (path: string) => readFileSync(join(packageRoot, path), "utf8");
 
+/** Lists the project's stacks, each after the stack that it follows. */
+function listStacksInOrder(): WorkflowStack[] {
+  const schema = clusterSchema.pick({ follows: true, maintenance: true }).strip();
+  const stacks = [...stackFiles(projectRoot)].map(([name, file]) => {
+    // The name goes into the workflows' scripts.
+    if (!/^[\w.-]+$/.test(name)) throw new UserError(`${file}: Pulumi accepts no such stack name.`);
+    const { follows, maintenance } = parseWith(schema, readStackFile(projectRoot, file), file);
+    return { name, follows, windows: maintenance?.windows ?? [] };
+  });
+  const depthOf = ({ follows }: WorkflowStack) => listLeaders(projectRoot, follows).length;
+  return stacks.sort((a, b) => depthOf(a) - depthOf(b));
+}
+
 function generateWorkflows(): GeneratedFile[] {
   const { gitRoot, prefix } = locateInRepository(projectRoot);
   const name = ["phoebe", ...prefix.split("/").filter(Boolean)].join("-");
@@ -58,10 +72,9 @@ function generateWorkflows(): GeneratedFile[] {
     return { path: join(gitRoot, fileOf(workflowName)), text };
   };
 
-  const preview = parseDocument(readTemplate(fileOf("preview")));
-  const upgrade = parseDocument(readTemplate(fileOf("upgrade")));
-  const steps = upgrade.getIn(["jobs", "upgrade", "steps"]) as YAMLSeq<YAMLMap>;
-  steps.items = steps.items.filter((step) => step.get("id") !== "link");
+  const stacks = listStacksInOrder();
+  const preview = previewWorkflow(readTemplate(fileOf("preview")), stacks);
+  const upgrade = upgradeWorkflow(readTemplate(fileOf("upgrade")), stacks);
   upgrade.setIn(["env", "PREVIEW_WORKFLOW"], `${name}.yaml`);
   if (prefix) {
     const paths = [`${prefix}**`];

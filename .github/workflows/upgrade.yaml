@@ -52,7 +52,8 @@ jobs:
           WORKFLOW: ${{ vars.PREVIEW_STACK == vars.UPGRADE_STACK && env.PREVIEW_WORKFLOW || '' }}
           GITHUB_TOKEN: ${{ github.token }}
       # With exec and without npx, the signal of a cancelled job reaches Pulumi.
-      - run: exec node_modules/.bin/phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
+      - id: up
+        run: exec node_modules/.bin/phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
         env:
           STACK: ${{ vars.UPGRADE_STACK }}
           SNAPSHOTS: ${{ vars.UPGRADE_SNAPSHOTS }}

@@ -69,6 +69,10 @@ export function defineCi(program: PhoebeCommand): void {
       "the workflow whose preview saved the plan (default: do not download a plan)",
     )
     .option("--stack <name>", "the stack whose plan to download, if that workflow previews several")
+    .option(
+      "--resume <artifact>",
+      "in a scheduled job, print due=false unless the outcome in this artifact is waiting",
+    )
     .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
     .runs(async () => (await loadUp()).merged);
   ci.command("up")
@@ -80,6 +84,11 @@ export function defineCi(program: PhoebeCommand): void {
       "where to keep the etcd snapshots (required). Specify a folder that outlasts the job, or " +
         "an age public key to encrypt the snapshots with",
     )
+    .option(
+      "--after <status>",
+      "how the job of the stack in phoebe:follows has ended. After waiting, this job waits too " +
+        "instead of failing",
+    )
     .example("phoebe ci up /tmp/results --stack home --snapshots /mnt/backups")
     .runs(async () => (await loadUp()).up);
   ci.command("report")
@@ -87,7 +96,7 @@ export function defineCi(program: PhoebeCommand): void {
     .argument(...resultsArgument)
     .option(
       "--pull-request <number>",
-      "if the run failed, post the outcome on this GitHub pull request instead, using " +
+      "unless the run passed, post the outcome on this GitHub pull request instead, using " +
         "GITHUB_TOKEN",
     )
     .option("--stack <name>", "the stack that the report names (default: that of ci up)")

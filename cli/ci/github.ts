@@ -171,7 +171,7 @@ export async function downloadPlan(
   const isFromFork = head.repo !== undefined && head.repo?.id !== base.repo.id;
   if (own.length === 0 && !isFromFork) throw expired;
   const [artifactName, path] = stack
-    ? [`preview-${stack}`, `stacks/${stack}/plan.json`]
+    ? [`preview-${stack.replaceAll(".", "_")}`, `stacks/${stack}/plan.json`]
     : ["preview", "plan.json"];
   for (const run of own) {
     const previews = { ...query, run_id: Number(run.id), name: artifactName };

@@ -13,14 +13,17 @@ import {
 } from "../../lib/util/git.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { filterText } from "../../lib/util/redact.ts";
+import { parseJson } from "../../lib/util/stored.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { codeBlock, plainName } from "./code-block.ts";
 import {
   currentRepository,
+  downloadNewest,
   downloadPlan,
   findMergedPullRequest,
   postComment,
+  type Repository,
   runUrl,
 } from "./github.ts";
 import { keepSnapshots } from "./snapshots.ts";
@@ -32,7 +35,8 @@ const outcomeFile = "up.json";
 
 /** How `ci up` has ended. */
 interface Outcome {
-  readonly status?: "passed" | "failed";
+  /** A job that is `waiting` has stopped at a closed maintenance window, or its leader has. */
+  readonly status?: "passed" | "failed" | "waiting";
   readonly stack?: string;
   /** Whether a saved plan has bound the run. Undefined if `ci up` has not started. */
   readonly hadPlan?: boolean;
@@ -40,11 +44,14 @@ interface Outcome {
 
 interface MergedOptions extends StackOptions {
   readonly workflow?: string;
+  /** The artifact that has the outcome of the stack's last job. */
+  readonly resume?: string;
 }
 
 /**
  * Finds the pull request that last changed the project, and downloads its saved plan. It prints
- * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one.
+ * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one. With
+ * `resume`, it prints `due=false` instead, unless the last job is waiting.
  */
 export async function merged(resultsFolder: string, options: MergedOptions): Promise<void> {
   prepare(resultsFolder);
@@ -60,17 +67,30 @@ export async function merged(resultsFolder: string, options: MergedOptions): Pro
   }
 }
 
-async function findPlan(resultsFolder: string, { workflow, stack }: MergedOptions): Promise<void> {
+async function findPlan(
+  resultsFolder: string,
+  { workflow, stack, resume }: MergedOptions,
+): Promise<void> {
   const repository = currentRepository();
+  const last = resume ? await readLastOutcome(repository, resume) : undefined;
+  if (last && last.status !== "waiting") return console.log("due=false");
   const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
   if (!pull) return;
   console.log(`pull-request=${pull.number}`);
 
-  const plan = workflow && (await downloadPlan(repository, pull, workflow, stack));
+  // A job that was started by hand, to run without a plan, also continues without one.
+  const plan =
+    workflow && last?.hadPlan !== false && (await downloadPlan(repository, pull, workflow, stack));
   if (!plan) return;
   const file = resolve(resultsFolder, "plan.json");
   writeFileSync(file, plan);
   console.log(`plan=${file}`);
+}
+
+async function readLastOutcome(repository: Repository, artifact: string): Promise<Outcome> {
+  const branch = process.env.GITHUB_REF_NAME ?? "";
+  const json = await downloadNewest(repository, { artifact, branch, path: outcomeFile });
+  return parseJson(String(json)) ?? {};
 }
 
 function prepare(resultsFolder: string): void {
@@ -81,7 +101,7 @@ function prepare(resultsFolder: string): void {
 /** Runs `pulumi up`, bound to `PHOEBE_PLAN` if that is set, and saves how the run has ended. */
 export async function up(
   resultsFolder: string,
-  { stack, snapshots }: StackOptions & { snapshots?: string },
+  { stack, snapshots, after }: StackOptions & { snapshots?: string; after?: string },
 ): Promise<number> {
   const ending = resolve(resultsFolder, endingFile);
   const hadPlan = Boolean(process.env.PHOEBE_PLAN);
@@ -89,7 +109,8 @@ export async function up(
     writeFileSync(join(resultsFolder, outcomeFile), JSON.stringify({ status, hadPlan, stack }));
   // Replace an earlier result, so that a job that dies does not look as if it had passed.
   prepare(resultsFolder);
-  rmSync(ending, { force: true });
+  const waitFile = `${ending}.waits`;
+  for (const file of [ending, waitFile]) rmSync(file, { force: true });
   saveOutcome(undefined);
 
   // The preview stays, because only a preview can read the nodes' generations in Pulumi's state.
@@ -105,8 +126,13 @@ export async function up(
       const env = { PHOEBE_SAVE_ENDING: ending, PHOEBE_BACKUP_DIR: backupDir };
       return runAndShow("pulumi", args, env, cancelled);
     });
-    saveOutcome(exitCode === 0 ? "passed" : "failed");
-    return exitCode === 0 ? exitCodes.success : exitCodes.error;
+    const cause = readIfPresent(waitFile);
+    const isWaiting = cause === "window" || (cause === "leader" && after === "waiting");
+    const failure = isWaiting ? "waiting" : "failed";
+    const status = exitCode === 0 ? "passed" : failure;
+    saveOutcome(status);
+    if (process.env.GITHUB_OUTPUT) appendFileSync(process.env.GITHUB_OUTPUT, `status=${status}\n`);
+    return status === "failed" ? exitCodes.error : exitCodes.success;
   } catch (error) {
     if (error instanceof UserError) appendFileSync(ending, `${filterText(error.message)}\n`);
     saveOutcome("failed");
@@ -159,6 +185,11 @@ function formatReport({ status, hadPlan, stack }: Outcome, ending: string | unde
   if (status === "passed") {
     const plan = hadPlan ? "The run kept to the saved plan." : withoutPlan;
     return [heading("✅", "Applied"), ...quoted, `<sub>${plan} See the ${log}.</sub>`].join("\n\n");
+  }
+
+  if (status === "waiting") {
+    const next = `<sub>A scheduled job continues in the window. See the ${log}.</sub>`;
+    return [heading("⏳", "Waiting for a maintenance window"), ...quoted, next].join("\n\n");
   }
 
   const advice = [

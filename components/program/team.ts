@@ -38,7 +38,7 @@ import { listFiles, runGit } from "../../lib/util/git.ts";
 import { oneLine } from "../../lib/util/lines.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { abbreviate } from "../../lib/util/strings.ts";
-import { log } from "./log.ts";
+import { log, saveWait } from "./log.ts";
 
 type Inputs = ReturnType<typeof listInputFiles>;
 
@@ -76,6 +76,8 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
     for (const each of withSeverity("warning", judged)) log("warn", formatFinding(each));
     const { plan } = planned;
     const refusals = [...plan.prevented.refusals, ...withSeverity("refusal", judged)];
+    if (refusals.length > 0 && refusals.every(({ check }) => check === "follows"))
+      saveWait("leader");
     const prevented = { ...plan.prevented, refusals };
     return { ...planned, plan: { ...plan, prevented }, records: { applied, finished } };
   };

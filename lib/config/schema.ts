@@ -12,6 +12,7 @@ import { dnsLabel } from "../util/strings.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
 import { defaultSeconds } from "./defaults.ts";
 import { healthCheckSchema } from "./health-checks.ts";
+import { maintenanceSchema } from "./maintenance.ts";
 import { findOverrideProblem } from "./overrides.ts";
 import { pinSchema } from "./pin.ts";
 
@@ -326,6 +327,12 @@ export const clusterSchema = z.strictObject({
       "Your own conditions on Kubernetes objects, in addition to those in `Pulumi.yaml`. They " +
         "must be true before phoebe drains a " +
         "node to reboot or remove it. The checks have the same keys as tuppr's health checks.",
+    ),
+  maintenance: maintenanceSchema
+    .optional()
+    .describe(
+      "When `phoebe ci up` may begin to reboot a node or to restart its services. The keys are " +
+        "the same as tuppr's. The windows do not hold back a run in a terminal, or a revert.",
     ),
   follows: stringMatching(/^[\w.-]+$/, "expected the name of a stack, such as staging")
     .optional()

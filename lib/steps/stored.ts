@@ -26,7 +26,7 @@ export const requestFormat = {
 };
 
 /** A rollout step's `RUN_SETTINGS`. */
-export const settingsFormat = { version: 1, schema: runSettingsSchema };
+export const settingsFormat = { version: 2, schema: runSettingsSchema };
 
 /** A rollout step's standard output. */
 export const resultFormat = { version: 2, schema: stepRecordSchema };

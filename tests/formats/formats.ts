@@ -5,6 +5,8 @@
 import { readFileSync } from "node:fs";
 import { z } from "zod";
 import { restoreFormat } from "../../lib/operations/restore/record.ts";
+import { appliedFormat } from "../../lib/operations/team/applied.ts";
+import { finishedFormat } from "../../lib/operations/team/follows.ts";
 import { leaseFormat } from "../../lib/rollout/gates/lease.ts";
 import { baselineFormat } from "../../lib/rollout/model/baseline.ts";
 import { recordFormat } from "../../lib/rollout/model/node-record.ts";
@@ -27,6 +29,8 @@ export const formats = {
   settings: settingsFormat,
   result: resultFormat,
   schematicResult: schematicResultFormat,
+  applied: appliedFormat,
+  finished: finishedFormat,
 };
 
 /** The name of a format. */

@@ -54,9 +54,10 @@ const appliedSchema = z.object({ edits: z.string().refine((packed) => unpack(pac
 /** What runs have begun to apply. */
 export type Applied = z.infer<typeof appliedSchema>;
 
+export const appliedFormat = { version: 1, schema: appliedSchema };
 export const appliedRecord: RecordKind<Applied> = {
   type: "phoebe:index:Applied",
-  format: { version: 1, schema: appliedSchema },
+  format: appliedFormat,
 };
 
 const maxEarlierValues = 8;

@@ -36,9 +36,10 @@ const finishedSchema = z.object({
 export type Finished = z.infer<typeof finishedSchema>;
 type Digests = Finished["files"];
 
+export const finishedFormat = { version: 1, schema: finishedSchema };
 export const finishedRecord: RecordKind<Finished> = {
   type: "phoebe:index:Finished",
-  format: { version: 1, schema: finishedSchema },
+  format: finishedFormat,
 };
 
 /** Returns the digests of files, and that of the settings which all stacks inherit. */

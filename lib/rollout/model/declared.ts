@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { defaultSeconds } from "../../config/defaults.ts";
 import { healthCheckSchema } from "../../config/health-checks.ts";
+import { windowSchema } from "../../config/maintenance.ts";
 import type { RepositoryTexts } from "../../config/secrets/repository-texts.ts";
 import type { TwoFormSetting } from "../../machine-config/forms.ts";
 import { metadataIn, type NodeMetadata } from "../../machine-config/node-metadata.ts";
@@ -85,6 +86,8 @@ export const runSettingsSchema = z.object({
   /** The overrides in `phoebe:allow` (config/overrides.ts). */
   allow: strings.default([]),
   healthChecks: z.array(healthCheckSchema).readonly().optional(),
+  /** The maintenance windows. Only a run that has to keep to them has any. */
+  windows: z.array(windowSchema).readonly().optional(),
 });
 /** The settings that say how a step works, such as timeouts. Editing them reruns no step. */
 export type RunSettings = Readonly<z.infer<typeof runSettingsSchema>>;

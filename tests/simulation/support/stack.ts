@@ -61,6 +61,8 @@ export class Stack {
   storageTimeoutSeconds = 3600;
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
+  /** The maintenance windows, as a CI job gets them. */
+  windows?: { start: string; duration: string; timezone: string }[];
   nodes: StackNode[] = [];
   /** The texts in the patches that stand for the value of a secret reference. */
   references: readonly string[] = declaredSecrets;
@@ -115,6 +117,7 @@ export class Stack {
       allow,
       backupDir: "backups",
       healthChecks: this.healthChecks,
+      ...(this.windows && { windows: this.windows }),
     };
     const releases = this.releases.map(({ edit: _edit, chart: _chart, ...spec }, index) => ({
       ...spec,

@@ -390,3 +390,34 @@ test("ci merged downloads the plan of one of several stacks", async () => {
   const { cwd } = await run("ci", "merged", "o", "--workflow", "w", "--stack", "b");
   expect(readFileSync(join(cwd, "o/plan.json"), "utf8")).toBe("b");
 });
+
+test.each([
+  ["window", "", 0, "⏳"],
+  ["leader", "waiting", 0, "⏳"],
+  ["leader", "failed", 1, "❌"],
+])("ci up that stops for its %s, after %j, exits with %i", async (cause, after, exitCode, icon) => {
+  const { run } = cliProject(
+    {},
+    { pulumi: `printf ${cause} > "$PHOEBE_SAVE_ENDING.waits"; exit 1` },
+  );
+  const result = await run("ci", "up", "out", "--snapshots", project(), "--after", after);
+  expect(result.exitCode).toBe(exitCode);
+  expect((await run("ci", "report", "out")).stdout).toContain(`### ${icon}`);
+});
+
+test.each([
+  ["waiting", ""],
+  ["failed", "due=false"],
+])("a scheduled job after one that has ended as %s prints %j", async (status, expected) => {
+  const workflow_run = { repository_id: 1, head_repository_id: 1, head_branch: "" };
+  const ofFork = { id: 21, workflow_run: { ...workflow_run, head_repository_id: 2 } };
+  const { run } = await onGitHub({
+    "commits/HEAD/pulls": [],
+    "actions/artifacts": { artifacts: [ofFork, { id: 20, workflow_run }] },
+    "actions/artifacts/20/zip": zipOf({ "up.json": JSON.stringify({ status }) }),
+  });
+  expect(await run("ci", "merged", "o", "--resume", "a")).toMatchObject({
+    stdout: expected,
+    exitCode: 0,
+  });
+});

@@ -16,6 +16,9 @@ vi.mock("../../../../components/program/binding.ts", () => ({
 }));
 vi.mock("../../../../components/program/log.ts", { spy: true });
 vi.mock("../../../../components/program/progress.ts");
+vi.mock("../../../../components/program/team.ts", () => ({
+  startTeamChecks: () => async (planned: PlannedStack) => planned,
+}));
 vi.mock("../../../../lib/config/check-tools.ts", () => ({
   checkTools: vi.fn(),
   toolsToLoadStack: () => [],
@@ -115,4 +118,23 @@ test.each([
   vi.mocked(resubmitSchematics).mockClear();
   await (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
   expect(resubmitSchematics).toHaveBeenCalledTimes(times);
+});
+
+test.each([
+  ["a job keeps to", "ending.txt", false, [{ start: "0 2 * * 6" }]],
+  ["a job that goes back a version ignores", "ending.txt", true, undefined],
+  ["a person's run ignores", "", false, undefined],
+])("%s the maintenance windows", async (_, ending, isDowngrade, windows) => {
+  vi.stubEnv("PHOEBE_SAVE_ENDING", ending);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "test", true);
+  vi.mocked(planStack).mockResolvedValue({
+    plan: planWith({
+      work: { kubernetesUpgrade: { from: "a", to: "b", manifests: [], isDowngrade } },
+    }),
+    stack: { maintenance: { windows: [{ start: "0 2 * * 6" }] } },
+    declared: { cluster: {} },
+  } as unknown as PlannedStack);
+  const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
+  expect((await plan()).declared.cluster.windows).toEqual(windows);
 });
