@@ -102,4 +102,5 @@ export class RolloutStep extends Step {
 const hasControlPlaneConfig = (input: StepInput) =>
   input.kind === "repair" ||
   input.kind === "kubernetes" ||
+  input.kind === "finish" ||
   ("node" in input && isControlPlane(input.node));

@@ -2,6 +2,7 @@
 import { constants } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Arguments } from "../../lib/clients/arguments.ts";
+import { selectInterruptions } from "../../lib/clients/system.ts";
 import { commandLine } from "../../lib/util/command-line.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { refreshIntervalMs, type Screen } from "../screen.ts";
@@ -15,14 +16,6 @@ export interface RunResult {
   readonly exitCode: number;
   readonly report: EngineReport;
 }
-
-/**
- * Whether the command writes to no terminal, as under `nohup`, and so should outlast its terminal.
- * Node.js resets ignored signals at its start, which undoes what `nohup` has done about SIGHUP.
- */
-export const ignoresHangup = !process.stdout.isTTY && !process.stderr.isTTY;
-
-const signals = ["SIGINT", "SIGTERM", ...(ignoresHangup ? [] : (["SIGHUP"] as const))] as const;
 
 /** npx forwards a Ctrl-C that the terminal has already delivered, so a quick repeat is ignored. */
 const repeatMs = 1000;
@@ -67,6 +60,7 @@ export async function followPulumi(
 
 /** Notes the exit code of the first interruption. A second Ctrl-C terminates Pulumi. */
 function listenForInterruption(engine: Engine) {
+  const signals = selectInterruptions();
   let first: { readonly exitCode: number; readonly at: number } | undefined;
   const onSignal = (signal: (typeof signals)[number]) => {
     first ??= { exitCode: 128 + constants.signals[signal], at: performance.now() };

@@ -7,6 +7,7 @@ import type { Readable } from "node:stream";
 import { RetryableError, UserError } from "../util/errors.ts";
 import type { Arguments } from "./arguments.ts";
 import { withNamedPipe } from "./named-pipe.ts";
+import { ignoresHangup } from "./system.ts";
 import { notInstalled } from "./tools.ts";
 
 /** The options of `runProgram`. */
@@ -66,6 +67,8 @@ function run(program: string, args: readonly string[], options: ProgramOptions):
   const child = start(program, args, {
     ...options,
     signal: signal ? AbortSignal.any([signal, deadline]) : deadline,
+    // A shell sends its hangup to the whole process group. Outside it, only `signal` passes on Ctrl-C.
+    detached: signal !== undefined && ignoresHangup(),
   });
   const stdout = collect(child.stdout, onLine);
   const stderr = collect(child.stderr, onLine);
@@ -88,14 +91,19 @@ function run(program: string, args: readonly string[], options: ProgramOptions):
   });
 }
 
-function start(program: string, args: readonly string[], options: ProgramOptions): ChildProcess {
-  const { inputs = [], env = process.env, signal } = options;
+function start(
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions & { readonly detached: boolean },
+): ChildProcess {
+  const { inputs = [], env = process.env, signal, detached } = options;
   const descriptors = inputs.map(openUnlinkedFile);
   const [stdin = "ignore", ...extra] = descriptors;
   const child = spawn(program, args, {
     stdio: [stdin, "pipe", "pipe", ...extra],
     env: { ...goRuntimeSettings, ...env },
     killSignal: "SIGKILL",
+    detached,
     signal,
   });
   for (const descriptor of descriptors) closeSync(descriptor);

@@ -1,11 +1,11 @@
 /**
  * Bootstrap manifests are the Kubernetes objects in a control plane node's machine config. Talos
- * creates each object once. Only `talosctl upgrade-k8s` applies it again, and then overwrites the
- * fields that the manifest sets, whoever manages them.
+ * creates each object once, and never updates it. `talosctl upgrade-k8s` applies all of them again,
+ * and rollout/actions/update-manifests.ts those that an edit has changed.
  */
 
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./addons.ts";
-import { factAbout } from "./lookup.ts";
+import { factAbout, overlaps } from "./lookup.ts";
 import { documentsIn, type SettingChange } from "./parse.ts";
 import { readAll, readSetting } from "./read.ts";
 
@@ -28,10 +28,14 @@ export function bootstrapManifests(machineConfig: string): string[] {
   ];
 }
 
-/**
- * Whether a config change affects a bootstrap manifest. Objects that already exist get such a
- * change only with the next Kubernetes upgrade.
- */
+/** Whether a config change may alter an object: it edits a manifest, or what Talos puts into one. */
+export const mayAlterManifests = (change: SettingChange): boolean =>
+  isManifestChange(change) ||
+  (["endpoint", "kubePrism", "apiServerPort", "podSubnets"] as const).some((name) =>
+    overlaps(change.path, name),
+  );
+
+/** Whether a config change edits a bootstrap manifest, or the settings of one. */
 export function isManifestChange({ path }: SettingChange): boolean {
   return factAbout(path, "manifest") === true;
 }

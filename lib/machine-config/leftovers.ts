@@ -3,18 +3,20 @@
  * writes such a setting while the config has it, and never restores the earlier value.
  *
  * @see link_spec.go and ethernet_spec.go in Talos's controllers/network, and kernel_module_spec.go
- *   and kernel_param_spec.go in controllers/runtime
+ *   and kernel_param_spec.go in controllers/runtime, and etcfile.go in controllers/files
  */
+import { hash } from "node:crypto";
 import { diffTrees } from "../util/diff.ts";
 import { stringsIn, valueAt } from "../util/values.ts";
 import { isLogical, linkIdOf, listAt, nameIn } from "./links.ts";
+import { pathOf } from "./lookup.ts";
 import { osSettingsIn } from "./os-settings.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
 
 /** A setting that outlives its removal. It has no value, so it can be shown and stored. */
 export interface Leftover {
-  /** A link's field, such as `mtu`, or else the ID of a kernel module or parameter. */
+  /** A link's field, such as `mtu`, or else the ID of a kernel module, a parameter or a file. */
   readonly key: string;
   /** The link's name or alias, or a digest of its legacy selector. */
   readonly link?: string;
@@ -24,24 +26,28 @@ export interface Leftover {
 
 const isSelected = (link: string) => link.startsWith("#");
 
+const hostFilePrefix = "file #";
+const describeKey = (key: string) =>
+  key.startsWith(hostFilePrefix) ? `${pathOf("hostFiles", "document")}'s effect on /etc` : key;
+
 /** Such as `mtu of eth0, module zfs`. */
 export const describeLeftovers = (leftovers: readonly Leftover[]) =>
   [
     ...new Set(
       leftovers.map(({ key, link }) =>
-        link ? `${key} of ${isSelected(link) ? "a selected link" : link}` : key,
+        link ? `${key} of ${isSelected(link) ? "a selected link" : link}` : describeKey(key),
       ),
     ),
   ].join(", ");
 
 /** Lists the settings of `before` that stay in effect if `after` is applied without a reboot. */
 export function findLeftovers(before: string, after: string): Leftover[] {
-  if (before === after) return [];
-  const settings = lastingSettingsIn(before).flatMap(({ isDefault, ...setting }) =>
-    isDefault ? [] : setting,
-  );
-  return stillLeft(settings, before, after);
+  return before === after ? [] : stillLeft(possibleLeftoversIn(before), before, after);
 }
+
+/** Lists the settings of a config that would stay in effect after their removal. */
+export const possibleLeftoversIn = (config: string): Leftover[] =>
+  lastingSettingsIn(config).flatMap(({ isDefault, ...setting }) => (isDefault ? [] : setting));
 
 /** Selects the leftovers that an edit neither overwrites nor deletes together with their link. */
 export function stillLeft(leftovers: readonly Leftover[], before: string, after: string) {
@@ -118,7 +124,12 @@ function lastingSettingsIn(config: string): LastingSetting[] {
   const ofKernel = osSettingsIn(documents)
     .filter(({ kind, key }) => kind === "module" || lastingParameter.test(key))
     .map(({ id }) => ({ key: id }));
-  return [...ofLinks, ...ofMembers, ...ofKernel];
+  // /etc is an overlay, so removing a file also hides a file of Talos or of an extension that it
+  // had replaced. Nothing shows whether there is such a file. A document's name may be secret.
+  const ofFiles = [...readByDocument(documents, "hostFiles").keys()].map((id) => ({
+    key: hostFilePrefix + hash("sha256", id).slice(0, 8),
+  }));
+  return [...ofLinks, ...ofMembers, ...ofKernel, ...ofFiles];
 }
 
 interface ConfiguredLink {

@@ -9,6 +9,7 @@ import type { Disk, DiskContent } from "../clients/talos/api.ts";
 import type { VolumeStatus } from "../clients/talos/diagnostics.ts";
 import { isAttached, unrecognizedOn } from "./disk-contents.ts";
 import { bytesOf, selectDisks } from "./install-disk.ts";
+import { canGrow, growthLimitOf } from "./volume-growth.ts";
 import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
 
 /** A machine's disks, what is on them, and which volumes Talos has set up. */
@@ -55,6 +56,8 @@ export interface Placement {
   readonly status: VolumeStatus | undefined;
   /** Whether the node has this volume now. A volume whose disk has gone stays `ready`. */
   readonly isInUse: boolean;
+  /** Whether the next boot makes the volume's partition larger. */
+  readonly grows?: boolean;
   readonly outcome: Outcome;
 }
 
@@ -101,7 +104,8 @@ export async function placeVolumes(
     const isInUse = inUse !== undefined || (isReady && status.type === "directory");
     const formerDisk = formerDisks[volume.id];
     const search = { ...storage, volume, status, inUse, matches, formerDisk };
-    placements.push({ volume, status, isInUse, outcome: find(search) ?? create(search, gapsLeft) });
+    const outcome = find(search) ?? create(search, gapsLeft);
+    placements.push({ volume, status, isInUse, grows: canGrow(volume, inUse, storage), outcome });
   }
   return placements;
 }
@@ -121,7 +125,8 @@ export function placeUnread(config: string, active: string | undefined): Placeme
     const isThere = old || volume.type === "directory";
     const fallback: Outcome = isThere ? { type: "kept" } : { type: "new", targets: [] };
     const outcome = (old && findConflict(old, volume)) || findBadLocator(volume) || fallback;
-    return { volume, status: undefined, isInUse: false, outcome };
+    const grows = !!old && growthLimitOf(volume) > growthLimitOf(old);
+    return { volume, status: undefined, isInUse: false, grows, outcome };
   });
 }
 

@@ -4,11 +4,12 @@
  *
  * @see `fixCSAFieldManagers` in https://github.com/pulumi/pulumi-kubernetes/blob/master/provider/pkg/await/await.go
  */
+
+import { findCollection, pathIn } from "../clients/kubernetes/discovery.ts";
 import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
 import { RetryableError } from "../util/errors.ts";
 import { type ApiContext, waitForApi } from "./api.ts";
 import { type Fields, type LiveObject, setFieldManagers } from "./managed-fields.ts";
-import { findCollection, pathIn } from "./objects.ts";
 
 const takenOver = /^(kubectl|before-first-apply|pulumi-(resource-)?kubernetes)/;
 

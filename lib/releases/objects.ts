@@ -1,15 +1,11 @@
 /** Objects that Flux will own, which are created if they are absent. */
 
+import { findCollection, pathIn } from "../clients/kubernetes/discovery.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
 import { isMapping } from "../util/values.ts";
 import { type ApiContext, type ApiReader, type AppsApi, waitForApi } from "./api.ts";
 import { handOverFields, type LiveObject } from "./managed-fields.ts";
-
-/** The discovery document of one API version. */
-export interface ResourceList {
-  readonly resources: readonly { name: string; kind: string; namespaced: boolean }[];
-}
 
 /** Whether an object is a CRD. */
 export const isCrd = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
@@ -110,27 +106,6 @@ export async function applyObject(
     const hidden = `the API server answered ${error.status}. Check the manifest`;
     throw new ApiError(status, object.kind === "Secret" ? hidden : error.message);
   }
-}
-
-/** Returns an object's API path. The name of a Role, for example, can contain "?" and "#". */
-export const pathIn = (collection: string, { metadata }: KubernetesObject) =>
-  `${collection}/${encodeURIComponent(metadata.name)}`;
-
-/** Returns the API path of an object's collection, unless the cluster does not serve its kind. */
-export async function findCollection(
-  api: ApiReader,
-  { apiVersion, kind, metadata }: KubernetesObject,
-) {
-  // A pull request's chart must not be able to choose the path.
-  if (!/^(\w[\w.-]*\/)?\w+$/.test(apiVersion)) return undefined;
-  const base = apiVersion.includes("/") ? `/apis/${apiVersion}` : `/api/${apiVersion}`;
-  const list = await api.find<ResourceList>(base);
-  const resource = list?.resources.find((each) => each.kind === kind && !each.name.includes("/"));
-  if (!resource) return undefined;
-  const scope = resource.namespaced
-    ? `namespaces/${encodeURIComponent(String(metadata.namespace))}/`
-    : "";
-  return `${base}/${scope}${resource.name}`;
 }
 
 async function findCollectionInAnyVersion(api: ApiReader, object: KubernetesObject) {

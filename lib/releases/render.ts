@@ -1,9 +1,10 @@
 /** Renders a chart without giving it access to a cluster. */
 
 import type { HelmTemplate } from "../clients/helm/charts.ts";
+import type { ResourceList } from "../clients/kubernetes/discovery.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import type { ApiReader, AppsContext } from "./api.ts";
-import { isCrd, type ResourceList } from "./objects.ts";
+import { isCrd } from "./objects.ts";
 import { parseRendered, type RenderedObject } from "./rendered.ts";
 
 /**

@@ -27,7 +27,9 @@ filterOutput();
 recordPulumiInvocation();
 // Ignore EPIPE: if Pulumi has exited, the abort signal below ends the step.
 for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
-const signal = AbortSignal.any([abortOnSignals(), abortWhenOrphaned()]);
+// A step never has a terminal of its own, so only Pulumi can tell whether a hangup ends the run.
+const interrupted = abortOnSignals(["SIGINT", "SIGTERM", "SIGHUP"]);
+const signal = AbortSignal.any([interrupted, abortWhenOrphaned()]);
 
 try {
   const request = (await json(process.stdin)) as StepRequest;

@@ -13,7 +13,7 @@ import { fromStored, type StoredFormat } from "../util/stored.ts";
 
 /** A rollout step's standard input. */
 export const requestFormat = {
-  version: 3,
+  version: 4,
   schema: z.object({
     kind: z.literal("rollout"),
     cluster: clusterRefSchema,

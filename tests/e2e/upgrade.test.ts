@@ -75,10 +75,10 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   await lab.writeCredentials();
 
   const phase = () => lab.kubectl("get", "namespace/removed", "--output=jsonpath={.status.phase}");
-  await step("the preview says when a removed inline manifest takes effect", async () => {
+  await step("the preview says that a removed inline manifest's objects stay", async () => {
     await expect.poll(phase, { timeout: 60_000 }).toBe("Active");
     lab.write(manifestsPatch, inlineNamespaces("kept"));
-    expect(await lab.preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
+    expect(await lab.preview()).toMatch(/inlineManifests.*and deletes none/);
     await lab.upWithoutCheck();
   });
 

@@ -173,6 +173,17 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 		return sendChunks(bytes.NewReader(s.procModules()), stream)
 	}
 
+	if controlPlane, _ := s.controlPlaneAndKubelet(); controlPlane != nil &&
+		controlPlane.EtcdStatus().State == controlplane.Running {
+		// Nothing else has a process ID in the lab.
+		switch in.GetPath() {
+		case "/sys/fs/cgroup" + constants.CgroupEtcd + "/cgroup.procs":
+			return stream.Send(&common.Data{Bytes: []byte("2379\n")})
+		case "/proc/2379/cmdline":
+			return stream.Send(&common.Data{Bytes: etcdCommandLine(controlPlane)})
+		}
+	}
+
 	if in.GetPath() == "/proc/mounts" {
 		return sendChunks(bytes.NewReader(s.procMounts()), stream)
 	}
@@ -190,6 +201,19 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 	defer file.Close()
 
 	return sendChunks(file, stream)
+}
+
+// etcdCommandLine has the flags of the config with which the machine has booted.
+func etcdCommandLine(controlPlane *controlplane.ControlPlane) []byte {
+	line := []byte("etcd\x00--data-dir=" + constants.EtcdDataPath + "\x00")
+
+	for name, values := range controlPlane.Config.Cluster().Etcd().ExtraArgs() {
+		for _, value := range values {
+			line = fmt.Appendf(line, "--%s=%s\x00", name, value)
+		}
+	}
+
+	return line
 }
 
 // List streams a folder's own entry, followed by its direct children.

@@ -1,6 +1,6 @@
 /**
  * The methods of the Talos API that phoebe calls, none of which changes anything. Apart from files,
- * logs and configs, each string in an answer is put on one line (util/lines.ts).
+ * logs, configs and manifests, each string in an answer is put on one line (util/lines.ts).
  */
 
 import { gunzipSync } from "node:zlib";
@@ -15,12 +15,13 @@ import { hostOf } from "../../util/address.ts";
 import { ClientError } from "../../util/errors.ts";
 import { flattenStrings } from "../../util/lines.ts";
 import { type Credentials, readKubeconfig } from "../credentials.ts";
-import type { EtcdMember, EtcdStatus, FileEntry, Service } from "./api.ts";
+import type { EtcdMember, EtcdStatus, FileEntry, ManifestObject, Service } from "./api.ts";
 import { maxAnswerBytes } from "./connection.ts";
 import { required } from "./errors.ts";
 import { type CallOptions, Channel } from "./grpc.ts";
 import { quoteEvent } from "./logs.ts";
 import {
+  parseManifest,
   parseSpec,
   type Resource,
   type ResourceType,
@@ -77,6 +78,15 @@ export class TalosMethods {
       return [resource?.metadata?.id ?? "", Buffer.from(spec.yamlMarshalled).toString()];
     });
     return new Map(entries);
+  }
+
+  /** Lists the objects of the bootstrap manifests. Their strings keep their line breaks. */
+  async manifests(address: string): Promise<ManifestObject[]> {
+    const request = { namespace: "controlplane", type: "Manifests.kubernetes.talos.dev" };
+    const answers = await this.#channel.call(address, State.method.list, request);
+    return answers.flatMap(({ resource }) =>
+      decode(address, "manifests", () => parseManifest(resource?.spec?.yamlSpec ?? "")),
+    );
   }
 
   async version(address: string): Promise<{ tag: string; arch: string }> {

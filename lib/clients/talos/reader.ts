@@ -283,6 +283,23 @@ export class TalosReader {
       .map(({ spec }) => ({ hostname: spec.hostname, addresses: spec.addresses }));
   }
 
+  manifests(address: string) {
+    return this.api.manifests(address);
+  }
+
+  // Talos's own resource for etcd follows the config at once, although the process does not.
+  async etcdArguments(address: string) {
+    const pids = await this.api.readFile(address, "/sys/fs/cgroup/podruntime/etcd/cgroup.procs");
+    const pid = required(/^\d+/.exec(pids)?.[0], "etcd process");
+    const [, ...all] = (await this.api.readFile(address, `/proc/${pid}/cmdline`)).split("\0");
+    // While the container starts, its process is still runc.
+    required(
+      all.some((each) => each.startsWith("--data-dir=")),
+      "etcd process",
+    );
+    return all.filter(Boolean);
+  }
+
   async hasEtcdData(address: string) {
     return (await this.api.listFiles(address, "/var/lib/etcd")).length > 0;
   }
@@ -372,8 +389,14 @@ export class TalosReader {
   }
 
   async addresses(address: string, state: "configured" | "maintenance") {
-    const all = await this.#apiFor(state).get(address, "addresses");
-    return all.filter(({ spec }) => spec.scope === "global").map(({ spec }) => spec.address);
+    return Object.values(await this.addressesByLink(address, state)).flat();
+  }
+
+  async addressesByLink(address: string, state: "configured" | "maintenance") {
+    const all = (await this.#apiFor(state).get(address, "addresses")).map(({ spec }) => spec);
+    const global = all.filter(({ scope }) => scope === "global");
+    const byLink = [...Map.groupBy(global, ({ linkName }) => linkName)];
+    return Object.fromEntries(byLink.map(([link, own]) => [link, own.map((it) => it.address)]));
   }
 
   async blockDevices(address: string, state: "configured" | "maintenance") {

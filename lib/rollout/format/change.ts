@@ -20,8 +20,7 @@ const effectNotes = {
   version: "",
   "next-install": " (no effect until Talos is reinstalled)",
   "next-talos-upgrade": " (no effect until Talos is upgraded)",
-  "next-kubernetes-upgrade":
-    " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
+  "after-nodes": " (updates its objects after the last node, and deletes none)",
 };
 
 /**

@@ -120,9 +120,13 @@ export const mayClearByItself = (fault: KnownFault) =>
 
 /**
  * Whether a fault shows that something has failed, as opposed to being slow to start: a service has
- * exited, or a disk or a link is gone. A crashing static pod does not count, because the scheduler
- * and the controller manager crash for minutes whenever the only API server restarts.
+ * exited, a disk or a link is gone, or the node cannot hold its pods. A crashing static pod does not
+ * count, because the scheduler and the controller manager crash for minutes whenever the only API
+ * server restarts.
  */
 export const isDefiniteFailure = (fault: Condition) =>
   fault.status === "False" &&
-  (fault.reason === "Exited" || isMissingDisk(fault) || isAboutLinks(fault));
+  (fault.reason === "Exited" ||
+    isMissingDisk(fault) ||
+    isAboutLinks(fault) ||
+    ["NoPressure", "RoomKept"].includes(fault.type));

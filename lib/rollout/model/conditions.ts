@@ -60,11 +60,13 @@ export type ConditionType =
   | "StaticPodReady"      // A control plane pod is Ready.
   | "NodeRegistered"      // The node has a Node.
   | "NodeReady"           // Its Node is Ready. Waived without a CNI.
+  | "NoPressure"          // Its Node has no pressure condition, such as DiskPressure.
   // A node that is being changed. Its Node and pods must also reflect the current boot and config:
   | "KubeletCurrent"      // The kubelet has the config's version.
   | "OsSettingEffective"  // A volume, kernel module or sysctl took effect.
   | "HardwarePresent"     // A disk or a resource is back after a reboot.
   | "KernelArgumentSet"   // The node has booted with a kernel argument of its schematic.
+  | "RoomKept"            // An edit has left it room for the pods that it had.
   | "NodeIpKept"          // Its Node and its etcd have the addresses that they had before.
   | "LinkPresent"         // The node has a link that its config uses. `status` reads this too.
   | "AddressPresent"      // It has an address that its config assigns. `status` reads this too.

@@ -339,7 +339,7 @@ function effectOf(change: SettingChange): ShownChange["effect"] {
   if (isWithin(change.path, "grubUsesImageArguments")) return "next-talos-upgrade";
   if (isForInstallation(change))
     return isWithin(change.path, "installerImage") ? "version" : "next-install";
-  return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
+  return isManifestChange(change) ? "after-nodes" : "now";
 }
 
 /** Matches the value of `NAME=value`, and a word with letters and digits, such as a password. */

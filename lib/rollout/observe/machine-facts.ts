@@ -9,7 +9,7 @@ import type { DhcpServer, MachineFacts, NetworkLink } from "../../clients/talos/
 import { overlayIn } from "../../machine-config/image-traits.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
-import { enablesDhcp } from "../../machine-config/network.ts";
+import { enablesDhcp, virtualIpsIn } from "../../machine-config/network.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import type { ReadContext } from "../model/context.ts";
@@ -20,6 +20,8 @@ import { listItems } from "./kubernetes.ts";
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
 export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses"> {
   readonly linkUses: readonly LinkUse[];
+  /** Its addresses by the kernel's name of each link. Read if the config has a virtual IP. */
+  readonly addressesByLink?: Readonly<Record<string, readonly string[]>>;
   /** The machine's config, and how that config uses the links. Absent on a blank machine. */
   readonly active?: { readonly config: string; readonly linkUses: readonly LinkUse[] };
   /** Read for a running machine if its new config does not ask for DHCP. Absent if that fails. */
@@ -42,7 +44,12 @@ export async function readMachineFacts(
   const architecture = overlayIn(schematic)
     ? await talos.architecture(address, "maintenance")
     : undefined;
-  return { ...facts, architecture, linkUses: await findLinkUses(config, facts.links) };
+  const addressesByLink =
+    virtualIpsIn(config).length > 0
+      ? await talos.addressesByLink(address, "maintenance")
+      : undefined;
+  const linkUses = await findLinkUses(config, facts.links);
+  return { ...facts, architecture, linkUses, addressesByLink };
 }
 
 /**
@@ -61,16 +68,18 @@ export async function readEditedNetwork(
     (["links", "virtualIps", ...subnetFilters] as const).some((name) => overlaps(path, name)),
   );
   if (!editsNetwork) return undefined;
-  const [links, addresses] = await Promise.all([
+  const [links, addressesByLink] = await Promise.all([
     talos.links(address, "configured"),
-    talos.addresses(address, "configured"),
+    talos.addressesByLink(address, "configured"),
   ]);
+  const addresses = Object.values(addressesByLink).flat();
   const before = await findLinkUses(active, links);
   const linkUses = await findLinkUses(declared, await withoutLinksCreatedBy(active, links));
   const dhcpServers = enablesDhcp(declared)
     ? undefined
     : await orUnknown(talos.dhcpServers(address));
-  return { links, addresses, linkUses, dhcpServers, active: { config: active, linkUses: before } };
+  const present = { links, addresses, addressesByLink, dhcpServers };
+  return { ...present, linkUses, active: { config: active, linkUses: before } };
 }
 
 /**

@@ -35,7 +35,16 @@ export async function listReleaseWorkloads(
   api: KubernetesClient,
   release: string,
 ): Promise<ReleaseWorkload[]> {
-  const [namespace] = release.split("/");
+  const [namespace = ""] = release.split("/");
+  return listWorkloadsIn(api, namespace, ({ object }) => releaseOf(object) === release);
+}
+
+/** Lists some of a namespace's workloads with their pods. @throws {ClientError} If a request fails. */
+export async function listWorkloadsIn(
+  api: KubernetesClient,
+  namespace: string,
+  isSelected: (workload: Pick<ReleaseWorkload, "kind" | "object">) => boolean,
+): Promise<ReleaseWorkload[]> {
   const list = <T>(kind: string) =>
     listItems<T>(api, `/apis/apps/v1/namespaces/${namespace}/${kind.toLowerCase()}s`);
   const controllers = await Promise.all(
@@ -56,7 +65,7 @@ export async function listReleaseWorkloads(
 
   return controllers
     .flat()
-    .filter(({ object }) => releaseOf(object) === release)
+    .filter(isSelected)
     .map(({ kind, object }) => {
       const pods = active.filter(
         (pod) => ownerOf(pod) === `${kind}/${namespace}/${object.metadata.name}`,

@@ -14,10 +14,11 @@ import { changesBetween } from "../../machine-config/parse.ts";
 import { editsVolumes } from "../../machine-config/volume-layout.ts";
 import { commandLine } from "../../util/command-line.ts";
 import { type Finding, warning } from "../model/finding.ts";
-import { leftoversOf } from "../model/node-state.ts";
+import { awaitsReboot, leftoversOf } from "../model/node-state.ts";
 import { hasLostStartAddress } from "../observe/kubernetes.ts";
+import type { StaleSetting } from "../observe/stale-settings.ts";
 import { command, edit, type Remedy } from "../stop/remedy.ts";
-import { volumesNeedingReboot } from "../validation/volumes.ts";
+import { editedPlacementsOn, volumesNeedingReboot } from "../validation/volumes.ts";
 import { movesNodeIp } from "./move.ts";
 import type { Situation } from "./task.ts";
 
@@ -38,7 +39,13 @@ export type RebootReason =
    * The edit changes a volume's device, which Talos keeps until the next boot. Or it corrects a
    * failed volume, whose pods keep using an empty directory.
    */
-  | { readonly type: "volume"; readonly id: string };
+  | { readonly type: "volume"; readonly id: string }
+  /** The edit lets a volume grow, which Talos does only at a boot. */
+  | { readonly type: "growth"; readonly id: string }
+  /** A run has ended between the live part of an edit and its reboot. */
+  | { readonly type: "interrupted" }
+  /** The machine reports another value than its config has, as after a patch by hand. */
+  | { readonly type: "stale"; readonly setting: StaleSetting };
 
 /** An edit of a node's config. `talosVersion` is the version that the node runs by then. */
 export interface Edit {
@@ -59,6 +66,9 @@ export function findReasonsInEdit(
   if (movesNodeIp(node, kubeNode, from, to)) reasons.push({ type: "move" });
   if (editsVolumes(from, to))
     for (const id of volumesNeedingReboot(node, machine)) reasons.push({ type: "volume", id });
+  const edited = editsVolumes(from, to) ? editedPlacementsOn(node, machine) : [];
+  for (const { volume, grows } of edited)
+    if (grows) reasons.push({ type: "growth", id: volume.id });
   return reasons;
 }
 
@@ -69,6 +79,9 @@ export function findEarlierReasons({ node, machine, kubeNode }: Situation): Rebo
   for (const leftover of stillLeft(leftoversOf(kubeNode, machine), active, node.machineConfig))
     reasons.push({ type: "earlier-removal", leftover });
   if (hasLostStartAddress(node, kubeNode, active)) reasons.push({ type: "earlier-move" });
+  if (awaitsReboot(kubeNode, machine.details?.bootId, [active, node.machineConfig]))
+    reasons.push({ type: "interrupted" });
+  for (const setting of machine.staleSettings ?? []) reasons.push({ type: "stale", setting });
   return reasons;
 }
 
@@ -82,6 +95,7 @@ export function explainReboot(reasons: readonly RebootReason[]): Finding[] {
   const leftovers = reasons.flatMap((each) => ("leftover" in each ? each.leftover : []));
   return [
     ...[...volumes].map((id) => because(`only then do its pods get the volume ${id}`)),
+    ...reasons.flatMap(explainAwaited),
     ...(leftovers.length > 0 ? [explainLeftovers(leftovers)] : []),
     ...(hasReason(reasons, "move", "earlier-move") ? [explainMove()] : []),
   ];
@@ -89,6 +103,23 @@ export function explainReboot(reasons: readonly RebootReason[]): Finding[] {
 
 const because = (reason: string, ...remedies: Remedy[]) =>
   warning(`it needs a reboot, because ${reason}`, ...remedies);
+
+function explainAwaited(reason: RebootReason): Finding[] {
+  switch (reason.type) {
+    case "growth":
+      return [because(`Talos grows the volume ${reason.id} only then`)];
+    case "interrupted":
+      return [because("an earlier run has changed its config, and has ended before the reboot")];
+    case "stale": {
+      const { setting } = reason;
+      return setting.type === "mtu"
+        ? [because(`${setting.link} still has an MTU that its config no longer sets`)]
+        : [because(`its etcd does not run with the ${setting.name} of its config`)];
+    }
+    default:
+      return [];
+  }
+}
 
 function explainLeftovers(leftovers: readonly Leftover[]): Finding {
   // A plan hides the name of a removed document, which may be secret, so the links are left out.

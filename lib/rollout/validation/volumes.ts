@@ -14,7 +14,6 @@ import {
 } from "../../machine-config/volume-layout.ts";
 import { type Placement, placeUnread } from "../../machine-config/volume-placement.ts";
 import { locksState } from "../../machine-config/volumes.ts";
-import { commandLine } from "../../util/command-line.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { describeDevice, type InstallDisks } from "../observe/install-disk.ts";
@@ -35,8 +34,10 @@ const placementsOn = (
 ) => details?.volumes?.declared.placements ?? placeUnread(machineConfig, active);
 
 /** Places the volumes that a node's edit adds or changes. */
-const editedPlacementsOn = (node: Pick<NodeSpec, "machineConfig">, machine: ConfiguredNode) =>
-  placementsOn(node, machine).filter(({ volume }) => !hasVolume(machine.active, volume));
+export const editedPlacementsOn = (
+  node: Pick<NodeSpec, "machineConfig">,
+  machine: ConfiguredNode,
+) => placementsOn(node, machine).filter(({ volume }) => !hasVolume(machine.active, volume));
 
 /**
  * Lists the IDs of the edited volumes that need a reboot. Talos does not change a volume's device
@@ -165,12 +166,13 @@ export const endangersBoot = (machine: ConfiguredNode) =>
 export const warnOfResizing = (node: NodeSpec, machine: ConfiguredNode): Finding[] =>
   editedPlacementsOn(node, machine)
     .filter(({ volume, outcome }) => volume.type === "partition" && outcome.type === "kept")
+    .filter((placement) => !placement.grows)
     .map(({ volume: { id, grows } }) =>
       warning(
         `the provisioning of ${id} changes, but applying it neither moves nor resizes an existing volume`,
         edit(
-          `To grow the volume into free space right behind it, ${grows ? "" : "set grow: true, and "}` +
-            `run ${commandLine("reboot")} after ${commandLine("up")}.`,
+          `To grow the volume, it needs ${grows ? "" : "grow: true, "}a larger maxSize, and free ` +
+            "space right behind it.",
         ),
         edit(
           isSystemVolume(id)

@@ -43,6 +43,8 @@ export function findUnshownCall(run: Run, call: string): string[] {
     return check(run, call, (line) => line.includes("rewrites all Secrets"), false);
   if (method === "bootstrap")
     return check(run, call, (line) => line.includes("bootstraps etcd"), false);
+  if (call.includes("?fieldManager=talos"))
+    return check(run, call, (line) => /updates (its|the) objects/.test(line), true);
   // A new version restarts every kubelet anyway.
   if (method === "restartKubelet") return findUnshownVersion(run);
   const isUpgrade = /^upgrade(Kubernetes|Components|Proxy)$/.test(method);

@@ -202,6 +202,7 @@ export class Pod {
         volumes: pinnedBy === "volume" ? [claim] : hostVolumesOf(app),
         restartPolicy: app.restartPolicy ?? (kind === "Job" ? "Never" : "Always"),
         containers: [],
+        resources: kind === "DaemonSet" ? undefined : { requests: { memory: "256Mi" } },
       },
       status: machine ? this.#statusOn(machine, now) : this.#pendingStatus(),
     };

@@ -23,6 +23,7 @@ import {
   parseConfig,
   patchConfig,
 } from "./machine-config.ts";
+import { renderManifests } from "./manifests.ts";
 import { isOlder, type Oracle } from "./oracle.ts";
 import { noAnswer, type Process } from "./process.ts";
 import { schematicTextOf } from "./schematics.ts";
@@ -252,6 +253,22 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  manifests(address: string) {
+    return this.query("manifests", address, ({ active }) =>
+      renderManifests(active as MachineConfig),
+    );
+  }
+
+  /** etcd keeps the flags with which its machine has booted. */
+  etcdArguments(address: string) {
+    return this.query("etcdArguments", address, ({ etcd, bootConfig }) => {
+      if (!etcd.value) throw etcdDown;
+      const [member] = bootConfig?.ofKind("EtcdMemberConfig") ?? [];
+      const { extraArgs = {} } = member ?? bootConfig?.documents[0].cluster.etcd ?? {};
+      return Object.entries(extraArgs).map(([name, value]) => `--${name}=${value}`);
+    });
+  }
+
   /** Whether etcd's data directory has content. It looks empty until its partition is mounted. */
   hasEtcdData(address: string) {
     return this.query("hasEtcdData", address, (machine) => {
@@ -355,7 +372,18 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   links(address: string, state: "configured" | "maintenance") {
-    return this.#queryIn(state, "links", address, ({ links }) => links);
+    return this.#queryIn(state, "links", address, ({ links, mtu }) =>
+      links.map((link) => (link.id === "eth0" ? { ...link, mtu } : link)),
+    );
+  }
+
+  /** The first card has the addresses of the nodes' network, and the last card all others. */
+  addressesByLink(address: string, state: "configured" | "maintenance") {
+    return this.#queryIn(state, "addressesByLink", address, (machine) => {
+      const cards = machine.links.filter(({ type }) => type === "ether");
+      const linkOf = (cidr: string) => cards.at(machine.otherAddresses.includes(cidr) ? -1 : 0)?.id;
+      return Object.fromEntries(Map.groupBy(machine.addresses, linkOf));
+    });
   }
 
   addresses(address: string, state: "configured" | "maintenance") {

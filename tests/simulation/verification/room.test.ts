@@ -191,7 +191,7 @@ describe("a halt at a failed probe, whose node is full by now,", () => {
 
 describe.each([
   ["tinyMaxPods", false, "the change has lowered its allocatable pods"],
-  ["hugeReservation", false, "The node was low on resource: memory"],
+  ["hugeReservation", false, "the change has lowered its allocatable memory"],
   ["hugeReservation", true, "the change has lowered its allocatable memory"],
 ] as const)("the edit %s (with a LimitRange: %s)", (patch, requestMemory, fact) => {
   test.each([0, 2])("is rolled back on its first node, with %i workers", async (workers) => {
@@ -199,7 +199,7 @@ describe.each([
     Object.assign(sim.cluster.probePods, { requestMemory });
     sim.stack.patch(patch);
     const run = await sim.up();
-    expectFailed(run, ["rolled-back", { nodes: ["c1"], fact, override: "node/c1/pod-start" }]);
+    expectFailed(run, ["rolled-back", { nodes: ["c1"], fact, override: "node/c1/room" }]);
     expect(warningsOf(run)).toEqual([]);
   });
 

@@ -143,6 +143,17 @@ test.each(["20.19.0", "22.17.1", "22.18.0", "23.5.0", "24.0.0", "26.1.0"])(
   },
 );
 
+test("without a terminal, a hangup ends neither a command nor the program that it runs", async () => {
+  const script = `import { abortOnSignals } from "./lib/clients/system.ts";
+    import { runProgram } from "./lib/clients/process.ts";
+    const program = 'console.log("started"); setTimeout(() => {}, 200)';
+    const onLine = () => process.kill(-process.pid, "SIGHUP");
+    await runProgram(process.execPath, ["--eval", program], { signal: abortOnSignals(), onLine });
+    console.log("finished");`;
+  const result = await execa("node", ["--eval", script], { reject: false, detached: true });
+  expect(result).toMatchObject({ stdout: "finished", exitCode: 0 });
+});
+
 test("a Ctrl-C that npx delivers twice still lets a command clean up", async () => {
   const script = `import { abortOnSignals } from "./lib/clients/system.ts";
     const alive = setInterval(() => {}, 1000);

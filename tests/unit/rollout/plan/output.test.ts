@@ -160,7 +160,7 @@ describe("a change", () => {
     ["KubeServiceAccountConfig.issuer.issuerURL", "https://old", "https://new", "https://old"],
     ["LinkConfig.mtu", 1500, 9000, "1500 → 9000"],
     ["machine.install.disk", "/dev/sda", "/dev/sdb", "no effect until Talos is reinstalled"],
-    ["cluster.inlineManifests", undefined, [{ name: "a" }], "at the next Kubernetes upgrade"],
+    ["cluster.inlineManifests", undefined, [{ name: "a" }], "updates its objects after the last"],
   ])("to %s shows its values and when it takes effect", (path, before, after, shown) => {
     expect(show(path, before, after)).toContain(shown);
   });

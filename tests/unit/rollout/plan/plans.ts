@@ -21,6 +21,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
     needsReadinessCheck: false,
     needsComparison: false,
     labeledLater: [],
+    leftAlone: [],
     newNodes: [],
     unverifiedReleases: [],
     releaseOrder: "after nodes",
