@@ -20,7 +20,7 @@ test.each([
   { phase: "Pending", completedNodes: ["c1"] },
 ])("an upgrade with %j holds the reboot", async (status) => {
   const run = await rebootBeside(status);
-  expectFailed(run, "other-upgrade");
+  expectFailed(run, ["other-upgrade"]);
   expect(disruptionsOf(run)).toEqual([]);
 });
 

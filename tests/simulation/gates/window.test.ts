@@ -15,7 +15,7 @@ test("no disruption begins outside a window, and the next window continues", asy
   setWindow(sim, "closed");
   sim.stack.patch("needsReboot");
   const run = await sim.up();
-  expectFailed(run, "outside-window");
+  expectFailed(run, ["outside-window"]);
   expect(disruptionsOf(run)).toEqual([]);
   setWindow(sim, "open");
   await converge(sim);
@@ -34,7 +34,7 @@ async function closesAfterFirstWorker() {
 
 test("the node in hand is finished when the window closes, and the next one waits", async () => {
   const { run } = await closesAfterFirstWorker();
-  expectFailed(run, "outside-window");
+  expectFailed(run, ["outside-window"]);
   expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
 });
 
