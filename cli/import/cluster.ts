@@ -6,6 +6,7 @@
 import { isIP } from "node:net";
 import pMap from "p-map";
 import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
+import { listTupprUpgrades, type TupprUpgrade } from "../../lib/clients/kubernetes/tuppr.ts";
 import type { KubernetesNode, Metadata, Pod } from "../../lib/clients/kubernetes/types.ts";
 import { cniName } from "../../lib/config/apps/cni.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
@@ -17,7 +18,7 @@ import { decodeRevision, type RevisionContent } from "../../lib/releases/revisio
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import { assertOneControlPlane, type FoundConfig } from "../../lib/setup/import/read.ts";
-import { tupprAdvice } from "../../lib/setup/tuppr.ts";
+import { nameOfUpgrade, tupprAdvice } from "../../lib/setup/tuppr.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
@@ -63,6 +64,8 @@ export interface Findings {
   /** The Helm release of the cluster's DNS, if there is one that Flux does not manage. */
   readonly coreDns?: RunningRelease;
   readonly runsArgoCd?: boolean;
+  /** tuppr's upgrade objects. Undefined if the cluster was not asked. */
+  readonly tuppr?: readonly TupprUpgrade[];
 }
 
 const onlyHint = "To import just the nodes whose addresses you list, add --only.";
@@ -103,12 +106,13 @@ export async function readCluster(
     throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
   });
   const nodes = await readMembers(reader, members, listedNodes.filter(hasStableAddress));
-  const [notes, releases, runsArgoCd] = await Promise.all([
-    findTuppr(kubernetes),
+  const [tuppr, releases, runsArgoCd] = await Promise.all([
+    listTupprUpgrades(kubernetes),
     findReleases(kubernetes),
     findArgoCd(kubernetes),
   ]);
-  return { ...toFindings(nodes, notes), ...releases, runsArgoCd };
+  const notes = tuppr.map((upgrade) => ({ path: nameOfUpgrade(upgrade), detail: tupprAdvice }));
+  return { ...toFindings(nodes, notes), ...releases, runsArgoCd, tuppr };
 }
 
 function toFindings(nodes: readonly ReportedNode[], notes: readonly Problem[]): Findings {
@@ -213,28 +217,6 @@ async function readMember(reader: ClusterReader, member: Member): Promise<Report
       `(${reasons.join("; ") || "no address"}). ` +
       `Start it, or also list an address at which it is reachable. ${onlyHint}`,
   );
-}
-
-type ObjectList = { items: { metadata: Metadata }[] };
-
-/**
- * Returns a note for each upgrade resource of tuppr, a controller that also upgrades Talos and
- * Kubernetes.
- *
- * @see https://github.com/home-operations/tuppr
- */
-async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
-  const group = await kubernetes.find<{ preferredVersion: { groupVersion: string } }>(
-    "/apis/tuppr.home-operations.com",
-  );
-  if (!group) return [];
-
-  const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
-    const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
-    const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};
-    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, detail: tupprAdvice }));
-  });
-  return (await Promise.all(lists)).flat();
 }
 
 type SecretList = { items: { metadata: Metadata; data?: { release?: string } }[] };

@@ -21,11 +21,12 @@ import {
 } from "../../lib/setup/import/old-files.ts";
 import { encryptPatchSecrets } from "../../lib/setup/import/patch-secrets.ts";
 import { clusterNameOf, type ImportSource, readConfigs } from "../../lib/setup/import/read.ts";
+import { findSharing } from "../../lib/setup/import/shared-patches.ts";
 import { importStack } from "../../lib/setup/import/stack.ts";
 import { readTalconfig } from "../../lib/setup/import/talconfig.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
-import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
+import { findTupprFiles, importTuppr } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
 import { listFiles } from "../../lib/util/git.ts";
@@ -89,7 +90,11 @@ export async function importCluster(sources: string[], options: Options): Promis
   const repository = new Repository(projectRoot);
   const used = pathsOfOtherStacks(name);
   const oldFiles = findOldFiles(projectRoot, clusterNameOf(source), used);
-  const repositoryFiles = listReusableFiles(repository, name, oldFiles);
+  const sharing = findSharing(repository, oldFiles, pathsIn(previous));
+  const repositoryFiles = new Map([
+    ...listReusableFiles(repository, name, oldFiles),
+    ...sharing.files,
+  ]);
   const around = { root: projectRoot, name, files: repositoryFiles, oldFiles, used };
   const { privateFiles, keys, notes } = await readSecrets(repository, around, source, {
     declared: isNew ? undefined : secretsSourceOf(previous),
@@ -107,7 +112,8 @@ export async function importCluster(sources: string[], options: Options): Promis
     plaintexts: new Map(privateFiles.flatMap(({ plaintexts }) => plaintexts)),
     repositoryFiles,
     oldFiles,
-    ownPatches: findOwnPatches(projectRoot, oldFiles),
+    sharedSources: sharing.sources,
+    ownPatches: sharing.existing ?? findOwnPatches(projectRoot, oldFiles),
     talconfig: readTalconfig(oldFiles, repositoryFiles, (text) =>
       printToStderr(`Warning: ${text}`),
     ),
@@ -179,9 +185,9 @@ async function proposeAdditions(
     fluxPath,
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
-  const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
+  const { settings, notes } = await importTuppr(projectRoot, name, findings.tuppr);
   return {
-    settings: healthChecks.length > 0 ? { healthChecks } : {},
+    settings,
     files: apps.files,
     notes: [...notes, ...apps.notes],
     rebuildNotes: [...apps.rebuildNotes, ...findManualSteps(projectRoot, findings.runsArgoCd)],

@@ -45,7 +45,7 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
  * Returns the patch folders of a `topf.yaml`, or the files and top folders of the patches that a
  * `talconfig.yaml` refers to, as in `"@./a/b.yaml"`.
  */
-function patchesNamedBy(path: string): string[] {
+export function patchesNamedBy(path: string): string[] {
   const folder = dirname(path);
   const text = withoutExpressions(readOptionalText(folder, basename(path)) ?? "");
   const patchesDir = findTopLevelValue(text, "patchesDir") ?? ".";

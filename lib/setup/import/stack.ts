@@ -21,6 +21,7 @@ import { type Download, findImageFactory, findSchematics, talosImageOf } from ".
 import { type Note, nodeNotes, plaintextNotes } from "./notes.ts";
 import type { ImportSource, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
+import { isShared, sharedDirectory } from "./shared-patches.ts";
 import { findPatches, type PatchInputs } from "./solve.ts";
 import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
 import { assertNodesValid } from "./validate.ts";
@@ -56,6 +57,8 @@ export interface ImportOptions
   readonly groups?: Groups;
   /** The previous tool's files. A schematic among them is used where it is. */
   readonly oldFiles?: readonly string[];
+  /** Those of them that other clusters use too. Their copies go into a shared directory. */
+  readonly sharedSources?: readonly string[];
   /** The YAML files that may be reused, by their path from the project, the preferred first. */
   readonly repositoryFiles?: ReadonlyMap<string, string>;
 }
@@ -136,6 +139,15 @@ export async function importStack(
     [...files.values(), ...originalTexts].join("\n").match(/op:\/\/[\w/-]+/g),
   );
 
+  const shared = inPlace
+    ? []
+    : reused.filter((copy) => isShared(options.sharedSources ?? [], copy));
+  for (const { file, text } of shared) {
+    files.delete(`patches/${file}`);
+    files.set(relative(`stacks/${name}`, `${sharedDirectory}/${file}`), text);
+  }
+  const firstDirectory = shared.length > 0 ? sharedDirectory : inPlace;
+
   const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
   for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
   const followUps = [
@@ -148,7 +160,7 @@ export async function importStack(
     stack: {
       ...withOriginal(stack as object),
       nodes: stack.nodes.map(withOriginal),
-      ...(inPlace && { patches: [inPlace, stack.patches] }),
+      ...(firstDirectory && { patches: [firstDirectory, stack.patches] }),
     },
     files,
     reusedFiles: sources.filter((each) => !staysInPlace(each)).map(([, path]) => path),

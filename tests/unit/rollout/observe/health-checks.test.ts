@@ -9,7 +9,7 @@ import { type HealthCheck, timeoutSecondsOf } from "../../../../lib/config/healt
 import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.ts";
 import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
 import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
-import { proposeHealthChecks } from "../../../../lib/setup/tuppr.ts";
+import { importTuppr } from "../../../../lib/setup/tuppr.ts";
 import { flattenStrings } from "../../../../lib/util/lines.ts";
 import { defaultSettings, project } from "../../../support/project.ts";
 import { codeBlocks } from "../../docs/pages.ts";
@@ -160,8 +160,8 @@ test("import proposes the tuppr checks of its cluster, and says which it leaves 
     "kubernetes/home/kubernetes.yaml": upgrade("KubernetesUpgrade", base),
     "kubernetes/other/talos.yaml": upgrade("TalosUpgrade", { ...base, kind: "DaemonSet" }),
   });
-  const { healthChecks, notes } = await proposeHealthChecks(root, "home");
-  expect(healthChecks).toEqual([base]);
+  const { settings, notes } = await importTuppr(root, "home");
+  expect(settings).toEqual({ healthChecks: [base] });
   expect(notes.map(({ path }) => path)).toEqual([
     "phoebe:healthChecks",
     "kubernetes/home/talos.yaml",
