@@ -246,6 +246,11 @@ function defineStatus(program: PhoebeCommand): void {
     .stackOption()
     .option("--json", "print JSON")
     .option("-w, --watch", "repeat the status until Ctrl-C")
+    .option(
+      "--talosconfig <file>",
+      "use this talosconfig instead of the cluster's secrets (os:reader)",
+    )
+    .option("--kubeconfig <file>", "with --talosconfig, read Kubernetes with this kubeconfig")
     .example("phoebe status --stack home")
     .example("phoebe status --watch")
     .runs(async () => (await import("./status/command.ts")).status);
@@ -257,6 +262,10 @@ function defineBackup(program: PhoebeCommand): void {
     .summary("take an etcd snapshot")
     .description("Takes an etcd snapshot, verifies it and prints its path.")
     .stackOption()
+    .option(
+      "--talosconfig <file>",
+      "use this talosconfig instead of the cluster's secrets (os:etcd:backup)",
+    )
     .example("phoebe backup --stack home")
     .runs(async () => (await import("./backup.ts")).backup);
 }

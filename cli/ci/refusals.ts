@@ -2,10 +2,10 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { type OpenedStack, readStack, type Stack } from "../../lib/config/load.ts";
+import { readStack } from "../../lib/config/load.ts";
 import { readAllowVariable } from "../../lib/config/overrides.ts";
 import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-settings.ts";
-import { declare } from "../../lib/rollout/declare.ts";
+import { declareOffline } from "../../lib/rollout/declare-offline.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import type { Declared } from "../../lib/rollout/model/declared.ts";
 import type { Finding } from "../../lib/rollout/model/finding.ts";
@@ -36,14 +36,6 @@ export function describeRefusals(commit: string, refs: readonly StackRef[]): Pro
     return lines;
   });
 }
-
-/** Both commits' configs have the same placeholders instead of their secrets. */
-const declareOffline = (stack: Stack) =>
-  declare({
-    ...stack,
-    secretConfigs: stack.configs,
-    bundle: { cluster: { id: "" } },
-  } as OpenedStack);
 
 function findRefusals(before: Declared, declared: Declared): Finding[] {
   const { nodes, expectsCni, apps, kubernetesVersion } = before;

@@ -2,14 +2,19 @@
 
 import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
+import type { Credentials } from "../clients/credentials.ts";
 import { prepareBackupDir } from "../config/backup-dir.ts";
 import { assertNotCommitted } from "../util/git.ts";
 import { projectRoot } from "../util/paths.ts";
+import { sha256 } from "../util/strings.ts";
 import type { SnapshotStore } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
 
 /** The current time for a file's name, such as `20260131T120000Z`. */
 const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+
+/** Identifies a cluster by its Talos CA, for a command that lacks the secrets and their ID. */
+export const keylessIdOf = ({ ca }: Credentials) => sha256(ca).slice(0, 8);
 
 /**
  * Stores etcd snapshots as `<folder>/<name>-<ID>-<UTC time>-<label>.db`, and never deletes any.
@@ -18,11 +23,11 @@ const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
  */
 export function snapshotsIn(
   folder: string,
-  { name, id }: Pick<ClusterSettings, "name" | "id">,
+  { name, id, keylessId = id }: Pick<ClusterSettings, "name" | "id"> & { keylessId?: string },
   root = projectRoot,
 ): SnapshotStore {
   const pattern = new RegExp(
-    `^.*-${id}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
+    `^.*-(?:${id}|${keylessId})-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
   );
   // The time is taken from the file's name, because copying a file resets its modification time.
   const timeOf = (file: string) => Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));

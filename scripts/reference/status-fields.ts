@@ -36,5 +36,6 @@ export const statusFields = [
     "The cluster-wide lock, if a run holds it. `holder` identifies the run, and `isOverdue` " +
       "says whether the run is late in renewing the lock.",
   ],
+  ["`notCompared`", "With `--talosconfig`, what the status has left out. There is then no `plan`."],
   ["`snapshot`", "The newest etcd snapshot on this computer, if any."],
 ];

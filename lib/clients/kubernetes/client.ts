@@ -67,17 +67,20 @@ export async function patchNode(api: KubernetesClient, name: string, body: objec
  */
 export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
 
+/** With a bearer token, the client's certificate and key may be empty. A drain needs both. */
+export type KubernetesLogin = Credentials & { readonly token?: string };
+
 /** The client for a control plane node's API server. It uses HTTPS, and kubectl for drains. */
 export class Kubernetes implements KubernetesClient {
   readonly #server: string;
-  readonly #credentials: () => Promise<Credentials>;
+  readonly #credentials: () => Promise<KubernetesLogin>;
   readonly #signal: AbortSignal | undefined;
   readonly #clock: ClusterClock | undefined;
 
   /** @param clock - Is corrected by each answer to `/readyz`. */
   constructor(
     address: string,
-    credentials: Credentials | (() => Promise<Credentials>),
+    credentials: KubernetesLogin | (() => Promise<Credentials>),
     signal?: AbortSignal,
     clock?: ClusterClock,
   ) {
@@ -89,12 +92,14 @@ export class Kubernetes implements KubernetesClient {
 
   async request<T>(path: string, options: RequestOptions = {}): Promise<T> {
     const { method = "GET", body, patchType = "merge-patch+json", timeout = 10_000 } = options;
-    const tls = tlsOptionsOf(await this.#credentials());
+    const login = await this.#credentials();
+    const tls = tlsOptionsOf(login);
     const limit = AbortSignal.timeout(timeout);
     const signal =
       this.#signal && !options.isCleanup ? AbortSignal.any([this.#signal, limit]) : limit;
     const headers = {
       accept: options.accept ?? "application/json",
+      ...(login.token ? { authorization: `Bearer ${login.token}` } : {}),
       ...(body ? { "content-type": `application/${method === "PATCH" ? patchType : "json"}` } : {}),
     };
 

@@ -1,0 +1,32 @@
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { stringify } from "yaml";
+import { readKubeconfigFile } from "../../../lib/clients/client-configs.ts";
+import { createCa, pemOf } from "../../support/certificates.ts";
+import { project } from "../../support/project.ts";
+
+const ca = pemOf(await createCa("CN=ca"));
+
+function read(user: object) {
+  const kubeconfig = stringify({
+    "current-context": "b",
+    contexts: ["a", "b"].map((name) => ({ name, context: { cluster: name, user: name } })),
+    clusters: [{ name: "a" }, { name: "b", cluster: { "certificate-authority": "ca.crt" } }],
+    users: [
+      { name: "a", user: { token: "of-another-cluster" } },
+      { name: "b", user },
+    ],
+  });
+  return readKubeconfigFile(join(project({ kubeconfig, "ca.crt": ca }), "kubeconfig"));
+}
+
+test("a kubeconfig gives the token and the CA of its current context", () => {
+  expect(read({ token: "of-a-monitor" })).toMatchObject({ ca: btoa(ca), token: "of-a-monitor" });
+});
+
+test.each([
+  [{ exec: { command: "login" } }, "no login plugin"],
+  [{ "client-certificate-data": "!", "client-key-data": "!" }, "damaged"],
+])("the user %j is refused", (user, message) => {
+  expect(() => read(user)).toThrow(message);
+});
