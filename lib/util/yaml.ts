@@ -1,18 +1,9 @@
 /** Parses the user's YAML files, with errors that name the line. */
-import {
-  type Document,
-  isScalar,
-  LineCounter,
-  type Node,
-  parseAllDocuments,
-  type Tags,
-  visit,
-  type YAMLError,
-} from "yaml";
+import { type Document, LineCounter, type Node, parseAllDocuments, type Tags } from "yaml";
 import { ConfigError } from "./config-error.ts";
 import { inputLimits, type YamlLimit } from "./input-limits.ts";
-import { truncate } from "./redact.ts";
 import { ambiguousTag, kubernetesTags } from "./yaml-dialect.ts";
+import { findKeyErrors, findSyntaxErrors, type SyntaxProblem } from "./yaml-errors.ts";
 import { assertFiniteTree, findExcess } from "./yaml-limits.ts";
 
 interface ParseOptions {
@@ -70,10 +61,7 @@ export function parseDocuments(
     }));
     if (described.length > 0) throw new ConfigError(file, described);
   };
-  const problems = documents.flatMap(({ errors }) =>
-    errors.flatMap((error) => describeError(error, text, secret)),
-  );
-  assertNone(problems);
+  assertNone(findSyntaxErrors(documents, text, secret));
   return documents.map((document) => {
     const { line } = lines.linePos(document.contents?.range[0] ?? 0);
     const refuse = (detail: string, node?: Node) => {
@@ -106,49 +94,6 @@ export function assertParsable(
   const line = text.slice(0, index).split("\n").length;
   const detail = "has a control character. Remove it, and save the file as UTF-8 text";
   throw new ConfigError(file, [{ path: `line ${line}`, detail }]);
-}
-
-interface SyntaxProblem {
-  readonly offset: number;
-  readonly reason: string;
-}
-
-function describeError(
-  { code, message, pos: [offset] }: YAMLError,
-  text: string,
-  secret?: boolean,
-): SyntaxProblem[] {
-  // Go needs no space between a closing quote or bracket and a comment.
-  if (code === "MISSING_CHAR" && text[offset] === "#") return [];
-  if (code === "RESOURCE_EXHAUSTION") return [{ offset, reason: "it is nested too deeply" }];
-  const reason = secret ? code : truncate(message.split("\n", 1)[0] ?? "", 200);
-  const isOpenQuote = code === "MISSING_CHAR" && message.endsWith("quote");
-  return [{ offset, reason: isOpenQuote ? `${reason}. Add it, or indent the next line` : reason }];
-}
-
-/**
- * Finds duplicate keys, and keys that are indented with no-break spaces, as web pages have them.
- * Kubernetes and Helm take those spaces for a part of the key, and so does their dialect here.
- */
-function findKeyErrors(document: Document, kubernetes?: boolean): SyntaxProblem[] {
-  const problems: SyntaxProblem[] = [];
-  visit(document, {
-    Map(_, { items }) {
-      const seen = new Set<unknown>();
-      for (const { key } of items) {
-        if (!isScalar(key)) continue;
-        const offset = key.range?.[0] ?? 0;
-        if (seen.has(key.value)) problems.push({ offset, reason: "Map keys must be unique" });
-        seen.add(key.value);
-        if (!kubernetes && key.type === "PLAIN" && key.source?.startsWith("\u00a0"))
-          problems.push({
-            offset,
-            reason: "it is indented with no-break spaces. Use plain spaces",
-          });
-      }
-    },
-  });
-  return problems;
 }
 
 /**

@@ -55,12 +55,12 @@ export function readApps(root: string, folders: string | readonly string[]): App
     declarations.push(...readAppFolder(reading, folder, releasesIn(declarations)));
   for (const folder of [folders].flat())
     errors.collect(() => refuseUnread(root, "apps", findUnreadAppFiles(root, folder)));
-  for (const { message } of reading.tree.repository.undecodable) {
-    const text = `${message}, or phoebe cannot find Flux's objects in it`;
-    // Such a file may hold what another error calls missing.
-    if (errors.hasErrors) errors.add(new UserError(text));
-    else warnings.add(text);
-  }
+  // A file that the search for Flux's objects has skipped may hold what an error calls missing.
+  const { undecodable, unparsable } = reading.tree.repository;
+  const asSkipped = ({ message }: Error) => `Skipped in the search for Flux's objects: ${message}`;
+  for (const error of undecodable) warnings.add(asSkipped(error));
+  for (const error of errors.hasErrors ? [...undecodable, ...unparsable] : [])
+    errors.add(new UserError(asSkipped(error)));
   errors.throwIfAny();
   return {
     ...combineDeclarations(declarations),

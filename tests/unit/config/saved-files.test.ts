@@ -166,3 +166,19 @@ test("a path in a printed command is quoted", () => {
     String.raw`talosctl gen secrets -o 'home lab/anna'\''s.yaml'.`,
   );
 });
+
+test.each([
+  ["is not valid UTF-8", Buffer.from("# Zürich\nkind: HelmRepository\nname: charts", "latin1")],
+  ["indented with a tab", "kind: HelmRepository\nmetadata:\n\tname: charts"],
+])("if a Flux object seems to be missing, the error adds that its file %s", (cause, content) => {
+  const chart = "{ chart: c, version: 1.0.0, sourceRef: { kind: HelmRepository, name: charts } }";
+  const root = project({
+    "apps/web/shop/release.yaml": "helmRelease: flux/shop.yaml",
+    "flux/shop.yaml": `apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: { name: shop }
+spec: { chart: { spec: ${chart} } }`,
+  });
+  writeFileSync(join(root, "flux/charts.yaml"), content);
+  expect(() => readApps(root, "apps")).toThrow(new RegExp(`flux/charts.yaml.*${cause}`, "s"));
+});

@@ -72,7 +72,10 @@ test.each<[string, unknown]>([
 test.each([
   ["a: 1\n---\n---\nb: 2", "line 4: starts a second document"],
   ["a\0:\0 \0b\0", "line 1: has a control character. Remove it, and save the file as UTF-8"],
-  ["a:\n\u00a0\u00a0b: c", "line 2: is not valid YAML: it is indented with no-break spaces"],
+  ["a:\n\u00a0\u00a0b: c", "line 2: is not valid YAML: it has a no-break space"],
+  ["a:\u00a0b\nc: d", "line 1: is not valid YAML: it has a no-break space"],
+  ["a:\n  b: c\n\td: e", "line 3: is not valid YAML: it is indented with a tab"],
+  ["```yaml\na: b\n```", "line 1: is not valid YAML: it is a Markdown fence"],
   ['a:\n  b: "one\n  two"', "Add it, or indent the next line"],
   [`a: ${"x".repeat(2 ** 22)}`, "the file: is larger than 4 MiB"],
   ["- a\n".repeat(100_000), "the file: has more than 400,000 YAML tokens"],

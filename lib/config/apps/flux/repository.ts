@@ -39,7 +39,7 @@ export class Repository {
   readonly gitRoot: string;
   #texts: Map<string, string> | undefined;
   readonly #undecodable = new Map<string, EncodingError>();
-  readonly #documents = new Map<string, SourceDocument[]>();
+  readonly #documents = new Map<string, SourceDocument[] | UserError>();
 
   constructor(projectRoot: string) {
     this.projectRoot = resolve(projectRoot);
@@ -74,12 +74,16 @@ export class Repository {
       .sort();
   }
 
+  /** The errors of the files for which `documentsIn` has returned nothing. */
+  get unparsable(): UserError[] {
+    return [...this.#documents.values()].filter((each) => each instanceof UserError);
+  }
+
   /** Returns a file's documents, or none if it is not valid YAML, such as a Helm template. */
   documentsIn(path: string): SourceDocument[] {
     const read = this.#documents.get(path) ?? attempt(() => readDocuments(this.projectRoot, path));
-    const documents = read instanceof UserError ? [] : read;
-    this.#documents.set(path, documents);
-    return documents;
+    this.#documents.set(path, read);
+    return read instanceof UserError ? [] : read;
   }
 
   /** Returns the documents of the YAML files that contain all the words and patterns. */
