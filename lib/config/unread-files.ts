@@ -1,10 +1,10 @@
 /** Refuses the files in phoebe's folders that it would otherwise skip without a word. */
-import { globSync } from "node:fs";
+import { globSync, lstatSync } from "node:fs";
 import { dirname, relative, resolve } from "node:path";
 import { ConfigError, type Problem } from "../util/config-error.ts";
-import { isNeverInput } from "../util/file-names.ts";
+import { asYamlName, isNeverInput } from "../util/file-names.ts";
 import { isInside } from "../util/git.ts";
-import { readText } from "../util/reader.ts";
+import { exists, readText } from "../util/reader.ts";
 import { stringsIn } from "../util/values.ts";
 import { Repository } from "./apps/flux/repository.ts";
 import { isKustomizationFile } from "./apps/kustomize.ts";
@@ -32,6 +32,14 @@ export function refuseUnread(root: string, subject: string, files: readonly Unre
     .filter((file) => !isReferredTo(file))
     .map(({ path, advice }): Problem => ({ path, detail: `is not read. ${advice}` }));
   if (problems.length > 0) throw new ConfigError(subject, problems);
+}
+
+/** Advises a new name for a file, without overwriting a file that has that name. */
+export function adviseRenaming(root: string, path: string, name = asYamlName(path)): string {
+  const target = resolve(root, dirname(path), name);
+  // Where letter case is ignored, the file itself exists under the new name.
+  const isTaken = exists(target) && lstatSync(target).ino !== lstatSync(resolve(root, path)).ino;
+  return isTaken ? `Merge it into ${name}` : `Rename it to ${name}`;
 }
 
 /** The files that name paths: stack files, `release.yaml`, `flux.yaml` and kustomizations. */

@@ -7,6 +7,8 @@ const notInput = [
   /^\.|^(thumbs\.db|desktop\.ini)$|:Zone\.Identifier$/i,
   // Backups, and files that are switched off by their name.
   /~$|^#.*#$|\.(bak|backup|old|orig|rej|save|swp|tmp|disabled|off|example|sample)([.\d_-]*\d)?$/i,
+  // Decrypted copies of SOPS files.
+  /\.dec(rypted)?$/,
   // Documentation. Notepad adds .txt to a YAML file's name.
   /\.(md|markdown|rst|adoc|pdf|png|jpe?g|gif|svg)$|(?<!\.ya?ml|\.json)\.txt$/i,
   /^(README|LICENSE|NOTICE|CHANGELOG|TODO|CODEOWNERS|OWNERS)$/i,

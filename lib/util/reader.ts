@@ -70,14 +70,19 @@ export function listTree(root: string, folder: string, depth = 1): string[] {
     // A layer of patches may be a link to another. Deeper links are not followed, so a cycle ends.
     const descends =
       entry.isSymbolicLink() && depth <= 2 ? isFolder(root, path) : entry.isDirectory();
-    if (!descends) return entry.name;
+    // A folder with the name of a YAML file is listed as a file, so that reading it fails.
+    if (!descends || /\.ya?ml$/.test(entry.name)) return entry.name;
     return listTree(root, path, depth + 1).map((name) => join(entry.name, name));
   });
 }
 
-/** Returns a file's size in bytes. It throws like {@link isFolder}. */
+/** Returns a file's size in bytes. It throws if the file is missing or too large. */
 export const sizeOf = (root: string, path: string): number =>
-  accessExisting(root, path, (real) => statSync(real).size);
+  accessExisting(root, path, (real, name) => {
+    const { size } = statSync(real);
+    assertFileSize(name, size);
+    return size;
+  });
 
 /** @throws {UnreadableError} If the path is not a regular file in the repository, or too large. */
 export const readBytes = (root: string, path: string): Buffer =>

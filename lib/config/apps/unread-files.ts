@@ -5,7 +5,7 @@ import { findSimilar } from "../../util/config-error.ts";
 import { attempt } from "../../util/errors.ts";
 import { asYamlName } from "../../util/file-names.ts";
 import { isFolder, listFolder, listTree, readText } from "../../util/reader.ts";
-import type { UnreadFile } from "../unread-files.ts";
+import { adviseRenaming, type UnreadFile } from "../unread-files.ts";
 import { existsIn } from "./files.ts";
 import { isManifestFile } from "./kustomize.ts";
 import { findKustomization } from "./run-kustomize.ts";
@@ -52,16 +52,13 @@ export function findUnreadAppFiles(root: string, folder: string, level = topLeve
 
 /** Says what to do with a file. Undefined if the file is read. */
 function adviceFor(root: string, path: string, { files, advice }: Level): string | undefined {
-  const folder = dirname(path);
   if (files.includes(basename(path))) {
-    const isAlone = path.endsWith("/values.yaml") && !existsIn(root, join(folder, "release.yaml"));
+    const isAlone =
+      path.endsWith("/values.yaml") && !existsIn(root, join(dirname(path), "release.yaml"));
     return isAlone ? "It needs a release.yaml beside it" : undefined;
   }
   const name = findSimilar(asYamlName(path), files);
-  if (!name) return advice;
-  // Where letter case is ignored, the file itself exists under the right name too.
-  const isTaken = listFolder(root, folder).some((entry) => entry.name === name);
-  return isTaken ? `Merge it into ${name}` : `Rename it to ${name}`;
+  return name ? adviseRenaming(root, path, name) : advice;
 }
 
 function findUnreadManifests(root: string, folder: string): UnreadFile[] {
@@ -73,7 +70,7 @@ function findUnreadManifests(root: string, folder: string): UnreadFile[] {
     if (entry.isDirectory()) return findUnreadManifests(root, path);
     if (isManifestFile(entry.name)) return [];
     const isLink = isLinkToFolder(root, path, entry);
-    return [{ path, advice: isLink ? linkAdvice : `Rename it to ${asYamlName(path)}` }];
+    return [{ path, advice: isLink ? linkAdvice : adviseRenaming(root, path) }];
   });
 }
 

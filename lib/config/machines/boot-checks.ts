@@ -31,6 +31,12 @@ const canCreate = (path: string) =>
   dirname(path) === "/etc/kubernetes/manifests" ||
   path === "/etc/cri/conf.d/20-customization.part";
 
+const describeFailingFile = (op: unknown, target: string) =>
+  op === "create"
+    ? `${pathOf("files", "legacy")} creates ${target}, and Talos does not finish booting if it ` +
+      "has to create a file outside /var. Move the file, or use op: overwrite if it exists"
+    : `the op of ${target} must be create, overwrite or append, or Talos does not finish booting`;
+
 /**
  * Checks the files that each node creates. Both maps are by hostname.
  *
@@ -44,11 +50,10 @@ export function checkCreatedFiles(
   for (const [hostname, config] of configs) {
     for (const file of readAll(documentsIn(config), "files")) {
       const target = String(valueAt(file, "path"));
-      if (valueAt(file, "op") !== "create" || canCreate(target)) continue;
+      const op = valueAt(file, "op");
+      if (op === "overwrite" || op === "append" || (op === "create" && canCreate(target))) continue;
       const path = patches.get(hostname)?.findLast(({ text }) => text.includes(target))?.file;
-      const detail =
-        `${pathOf("files", "legacy")} creates ${target}, and Talos does not finish booting if it ` +
-        "has to create a file outside /var. Move the file, or use op: overwrite if it exists";
+      const detail = describeFailingFile(op, target);
       problems.set(`${path} ${target}`, { path: path ?? hostname, detail });
     }
   }

@@ -2,12 +2,11 @@
 
 import { basename, dirname, join } from "node:path";
 import { ConfigError, didYouMean, type Problem } from "../../util/config-error.ts";
-import { asYamlName } from "../../util/file-names.ts";
 import { formatMebibytes, inputLimits } from "../../util/input-limits.ts";
 import { memoize } from "../../util/memoize.ts";
 import { exists, listFolder, listTree, sizeOf } from "../../util/reader.ts";
 import type { Cluster, Node } from "../schema.ts";
-import { refuseUnread } from "../unread-files.ts";
+import { adviseRenaming, refuseUnread } from "../unread-files.ts";
 
 /** Returns the folders of a node's patches, in merge order. */
 export const patchFoldersOf = ({
@@ -99,9 +98,10 @@ function listPatchFiles(root: string, folder: string, nodes: readonly Node[]): s
   if (problems.length > 0) throw new ConfigError("patches", problems);
   const unread = tree
     .filter((file) => !isNamedWell(file) && !template.test(file))
-    .map((file) => ({
-      path: join(folder, file),
-      advice: `Rename it to ${asYamlName(file)}, or move it out of ${folder}`,
+    .map((file) => join(folder, file))
+    .map((path) => ({
+      path,
+      advice: `${adviseRenaming(root, path)}, or move it out of ${folder}`,
     }));
   refuseUnread(root, "patches", unread);
   return files.filter((file) => layers.includes(dirname(file))).map((file) => join(folder, file));

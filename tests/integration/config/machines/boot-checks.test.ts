@@ -22,6 +22,10 @@ test.each(["/etc/motd", "/variable/a", "/etc/cri/conf.d/30-other.part"])(
   },
 );
 
+test("a misspelled op is refused, because the node would not boot", async () => {
+  await expect(read(file("Create", "/var/a"))).rejects.toThrow("must be create, overwrite or");
+});
+
 test.each([
   ["create", "/var/a"],
   ["create", "/etc/cri/conf.d/20-customization.part"],
