@@ -61,7 +61,7 @@ test("the diff of a reverted upgrade is unchecked too", async () => {
 });
 
 test("the diff with a commit that this version of phoebe rejects is unchecked", async () => {
-  const base = stackFile({ allow: ["rebuild/cni"] });
+  const base = stackFile({ allow: ["rebuild-cni"] });
   const { exitCode, stderr } = await pullRequest(base, stackFile()).run("render", "--diff=HEAD");
   expect(stderr).toMatch(/Cannot compare with HEAD.*check\/rebuild-cni/s);
   expect(exitCode).toBe(3);

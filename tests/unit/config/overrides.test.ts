@@ -96,17 +96,3 @@ test("advice keeps the names that are set, and replaces a smaller size", () => {
     "PHOEBE_ALLOW=check/image-drift/w1,deployment/a/b=2",
   );
 });
-
-test.each([
-  ["drift/w1", "check/image-drift/w1, check/custom-image/w1, check/lost-passphrase/w1/<volume>"],
-  ["machine/w1", "check/install-link/w1"],
-  ["node/c1/virtual-ip", "Use check/virtual-ip-link/c1"],
-  ["node/w1/address", "check/address-overlap/w1"],
-  ["rebuild/cni", "Use check/rebuild-cni"],
-  ["rebuild/kube-system/a", "check/rebuild-kinds/kube-system/a"],
-  ["delete/namespace/jobs", "Use check/deleted-data/namespace/jobs"],
-  ["dry-run/kube-system/a", "check/helm-dry-run/kube-system/a"],
-])("the former override %s gets an error with its new form", (name, replacement) => {
-  expect(() => readAllowVariable({ PHOEBE_ALLOW: name })).toThrow(replacement);
-  expect(() => parseCluster({ ...defaultSettings, allow: [name] })).toThrow(replacement);
-});

@@ -103,7 +103,7 @@ test("the plan of a running cluster renders no chart", async () => {
 });
 
 test("an invalid override stops the program while it loads the stack", async () => {
-  vi.stubEnv("PHOEBE_ALLOW", "drift/w1");
+  vi.stubEnv("PHOEBE_ALLOW", "image-drift/w1");
   onTestFinished(() => void vi.unstubAllEnvs());
   const created = createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
   await expect(created).rejects.toThrow("check/image-drift/w1");
