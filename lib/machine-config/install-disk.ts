@@ -4,6 +4,7 @@
  * @see `DiskMatchExpression` and `celenv.DiskLocator` in Talos's pkg/machinery
  */
 import type { Disk } from "../clients/talos/api.ts";
+import { matchesWildcard } from "../util/strings.ts";
 import { isMapping } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
@@ -55,7 +56,7 @@ async function celMatcher(expression: string, systemDisk?: string): Promise<Matc
   const { Environment } = await import("@marcbachmann/cel-js");
   const environment = new Environment({ unlistedVariablesAreDyn: true }).registerFunction(
     "glob(string, string): bool",
-    glob,
+    matchesWildcard,
   );
   const uint = (value: number | bigint) => environment.evaluate(`${value}u`);
   const units = prefixes.flatMap((prefix, index) => [
@@ -79,23 +80,6 @@ async function celMatcher(expression: string, systemDisk?: string): Promise<Matc
   };
 }
 
-/**
- * Matches a text with one of Talos's patterns, which have only the wildcard `*`. It does not
- * backtrack as a regular expression would, because a worker can report any pattern and any text.
- */
-export function glob(pattern: string, text: string): boolean {
-  const [first = "", ...middle] = pattern.split("*");
-  const last = middle.pop();
-  if (last === undefined) return text === pattern;
-  let end = first.length;
-  for (const part of middle) {
-    const start = text.indexOf(part, end);
-    if (start < 0) return false;
-    end = start + part.length;
-  }
-  return text.startsWith(first) && text.slice(end).endsWith(last);
-}
-
 function matchesLegacy(selector: Readonly<Record<string, unknown>>, found: Disk) {
   const disk = { ...emptyDisk, ...found };
   if (disk.transport === "" || disk.readonly || disk.cdrom) return false;
@@ -112,7 +96,7 @@ function matchesLegacy(selector: Readonly<Record<string, unknown>>, found: Disk)
     if (field === "size") return matchesSize(String(value), disk.size ?? 0);
     if (field === "type") return types[String(value)];
     const text = texts[field];
-    return text === undefined ? undefined : glob(String(value), text);
+    return text === undefined ? undefined : matchesWildcard(String(value), text);
   });
   return results.includes(undefined) ? undefined : results.every(Boolean);
 }

@@ -8,8 +8,8 @@ import { createHash } from "node:crypto";
 import { runInNewContext } from "node:vm";
 import type { NetworkLink } from "../clients/talos/api.ts";
 import { normalizeAddress } from "../util/address.ts";
+import { matchesWildcard } from "../util/strings.ts";
 import { isMapping, stringsIn, valueAt } from "../util/values.ts";
-import { glob } from "./install-disk.ts";
 import { addressOfCidr } from "./network.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
@@ -191,7 +191,7 @@ async function selectLinks(expressions: readonly string[], links: readonly Netwo
   if (expressions.length === 0) return [];
   const { Environment } = await import("@marcbachmann/cel-js");
   const environment = new Environment({ unlistedVariablesAreDyn: true })
-    .registerFunction("glob(string, string): bool", glob)
+    .registerFunction("glob(string, string): bool", matchesWildcard)
     .registerFunction("mac(bytes): string", (bytes: Uint8Array) =>
       (Buffer.from(bytes).toString("hex").match(/../g) ?? []).join(":"),
     );
@@ -258,7 +258,10 @@ function selectLegacy(selector: unknown, links: readonly NetworkLink[]): Resolve
   const matches = (link: NetworkLink) =>
     (!physical || isPhysical(link)) &&
     Object.entries(patterns).every(([key, pattern]) =>
-      glob(String(pattern).toLowerCase(), String(valueAt(link, key) ?? "").toLowerCase()),
+      matchesWildcard(
+        String(pattern).toLowerCase(),
+        String(valueAt(link, key) ?? "").toLowerCase(),
+      ),
     );
   return resolvedTo(links.filter(matches), JSON.stringify(selector));
 }

@@ -1,5 +1,7 @@
 /** Answers questions about the table in `settings.ts`. */
+
 import { memoize } from "../util/memoize.ts";
+import { matchesWildcard } from "../util/strings.ts";
 import type { Facts, Form, Setting } from "./settings/row.ts";
 import { type SettingName, type SettingWith, settings } from "./settings.ts";
 
@@ -47,13 +49,8 @@ export const isKnownKind = (kind: string) => knownKinds.has(kind);
 
 /** Whether a key matches one key of a path in the table, in which `*` matches any text. */
 export function matchesKey(pattern: string, key: string): boolean {
-  if (!pattern.includes("*")) return pattern === key;
-  return wildcardOf(pattern).test(key);
+  return pattern.includes("*") ? matchesWildcard(pattern, key) : pattern === key;
 }
-
-const wildcardOf = memoize(
-  (pattern: string) => new RegExp(`^${pattern.replaceAll("*", ".*")}$`, "s"),
-);
 
 /** Whether two paths agree for as long as both go on, so that one contains the other. */
 const agree = (pattern: KeyPath, path: KeyPath) =>

@@ -2,7 +2,8 @@
  * IP addresses as text. An IPv6 address has many spellings, so addresses are normalized where they
  * enter the program. After that, `===` compares them.
  */
-import { BlockList, isIP, isIPv6, SocketAddress } from "node:net";
+import { isIP, isIPv6, SocketAddress } from "node:net";
+import ipaddr from "ipaddr.js";
 
 /**
  * Returns the canonical form of an IPv6 address, which is also what Talos and Kubernetes print.
@@ -29,14 +30,11 @@ export function hostOf(url: string | URL): string {
 
 /** Whether an address is in a subnet (a CIDR or one address). False if either is invalid. */
 export function subnetContains(subnet: string, address: string): boolean {
-  const [family, bits] = isIPv6(address) ? (["ipv6", 128] as const) : (["ipv4", 32] as const);
-  const [network = "", prefix = String(bits)] = subnet.split("/");
+  const [network = ""] = subnet.split("/");
+  // ipaddr.js would also take `10.1` for an address.
   if (!isIP(address) || isIP(network) !== isIP(address)) return false;
-  if (!/^\d+$/.test(prefix) || Number(prefix) > bits) return false;
-
-  const list = new BlockList();
-  list.addSubnet(network, Number(prefix), family);
-  return list.check(address, family);
+  if (network === subnet) return normalizeAddress(network) === normalizeAddress(address);
+  return ipaddr.isValidCIDR(subnet) && ipaddr.parse(address).match(ipaddr.parseCIDR(subnet));
 }
 
 /** Whether two CIDRs have an address in common. */

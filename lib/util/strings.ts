@@ -27,3 +27,20 @@ export const abbreviate = (items: readonly string[], separator = ", ") =>
   items.length > 5
     ? `${items.slice(0, 4).join(separator)} and ${items.length - 4} more`
     : items.join(separator);
+
+/**
+ * Matches a text with a pattern that has only the wildcard `*`, as Talos's patterns do. It does
+ * not backtrack as a regular expression would, because a worker can report any pattern and text.
+ */
+export function matchesWildcard(pattern: string, text: string): boolean {
+  const [first = "", ...middle] = pattern.split("*");
+  const last = middle.pop();
+  if (last === undefined) return text === pattern;
+  let end = first.length;
+  for (const part of middle) {
+    const start = text.indexOf(part, end);
+    if (start < 0) return false;
+    end = start + part.length;
+  }
+  return text.startsWith(first) && text.slice(end).endsWith(last);
+}

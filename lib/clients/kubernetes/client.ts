@@ -6,6 +6,7 @@ import { hostPort, normalizeAddress } from "../../util/address.ts";
 import { ApiError, ClientError } from "../../util/errors.ts";
 import { flattenStrings, oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
+import { parseJson } from "../../util/stored.ts";
 import { argv } from "../arguments.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.ts";
 import { type HttpRequest, sendRequest } from "../net/http.ts";
@@ -190,7 +191,7 @@ const quotedValue =
 
 /** Lists the invalid fields in an error's body. Their values are left out, as they may be secret. */
 export function invalidFieldsIn(content: string): string[] {
-  const causes = parseJson(content)?.details?.causes;
+  const causes = statusIn(content)?.details?.causes;
   return (
     (Array.isArray(causes) ? causes : [])
       .filter((cause) => cause?.field)
@@ -203,14 +204,7 @@ export function invalidFieldsIn(content: string): string[] {
   );
 }
 
-/** Undefined if the text is invalid. The parser's error would quote it. */
-function parseJson(content: string): Status | undefined {
-  try {
-    return JSON.parse(content);
-  } catch {
-    return undefined;
-  }
-}
+const statusIn = (content: string) => parseJson(content) as Status | undefined;
 
 function reasonIn(content: string): string {
   // /readyz answers with a list of its checks.
@@ -218,7 +212,7 @@ function reasonIn(content: string): string {
   if (failed)
     return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
 
-  const message = String(parseJson(content)?.message ?? content);
+  const message = String(statusIn(content)?.message ?? content);
   return truncate(oneLine(message), 300);
 }
 

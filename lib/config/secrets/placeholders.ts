@@ -9,6 +9,7 @@ import { anywhere } from "../../machine-config/settings.ts";
 import { UserError } from "../../util/errors.ts";
 import { docLink } from "../../util/paths.ts";
 import { quoteScalar } from "../../util/quote.ts";
+import { parseJson } from "../../util/stored.ts";
 import { type Bundle, bundleValues, isPublicValue } from "./bundle.ts";
 
 /** Stands for the declared Kubernetes version anywhere in a patch, such as in an image's tag. */
@@ -127,10 +128,6 @@ const dedent = (lines: readonly string[]) =>
 function unquote(value: string): string {
   if (value.startsWith("'")) return value.slice(1, -1).replaceAll("''", "'");
   if (!value.startsWith('"')) return value;
-  try {
-    return JSON.parse(value);
-  } catch {
-    // YAML has more escapes than JSON, but no secret or placeholder is written with them.
-    return value;
-  }
+  // YAML has more escapes than JSON, but no secret or placeholder is written with them.
+  return String(parseJson(value) ?? value);
 }

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { type DiskSelector, glob, selectDisks } from "../../../lib/machine-config/install-disk.ts";
+import { type DiskSelector, selectDisks } from "../../../lib/machine-config/install-disk.ts";
+import { matchesWildcard } from "../../../lib/util/strings.ts";
 
 const disks = [
   { dev_path: "/dev/loop0", size: 4096, readonly: true },
@@ -49,5 +50,5 @@ test.each([
   ["ab*bc", "abc", false],
   [`${"*a".repeat(30)}*b`, "a".repeat(60), false],
 ])("the pattern %s matches %s: %s", (pattern, text, expected) => {
-  expect(glob(pattern, text)).toBe(expected);
+  expect(matchesWildcard(pattern, text)).toBe(expected);
 });

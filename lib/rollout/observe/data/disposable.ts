@@ -5,6 +5,7 @@
 import { posix } from "node:path";
 import { documentsIn } from "../../../machine-config/parse.ts";
 import { readAll } from "../../../machine-config/read.ts";
+import { matchesWildcard } from "../../../util/strings.ts";
 import { valueAt } from "../../../util/values.ts";
 
 const disposable = [
@@ -95,7 +96,11 @@ export function disposablePathsOf(config: string): string[] {
 export function relate(path: string, pattern: string): "same" | "inside" | "above" | "apart" {
   const names = path.split("/");
   const wanted = pattern.split("/");
-  if (!wanted.slice(0, names.length).every((glob, index) => matches(names[index] as string, glob)))
+  if (
+    !wanted
+      .slice(0, names.length)
+      .every((glob, index) => matchesWildcard(glob, names[index] as string))
+  )
     return "apart";
   if (names.length === wanted.length) return "same";
   return names.length > wanted.length ? "inside" : "above";
@@ -104,9 +109,3 @@ export function relate(path: string, pattern: string): "same" | "inside" | "abov
 /** Whether a path is the same as a pattern, or inside it. */
 export const isWithin = (path: string, pattern: string) =>
   ["same", "inside"].includes(relate(path, pattern));
-
-function matches(name: string, glob: string): boolean {
-  if (!glob.includes("*")) return name === glob;
-  const literals = glob.split("*").map((text) => text.replace(/\W/g, "\\$&"));
-  return new RegExp(`^${literals.join(".*")}$`).test(name);
-}
