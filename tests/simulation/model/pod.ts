@@ -25,6 +25,8 @@ export interface App {
   /** The Helm release that it belongs to. */
   release?: string;
   hostNetwork?: boolean;
+  /** Further fields of its pods' spec. */
+  podSpec?: object;
   /** A DaemonSet ignores it. */
   replicas: number;
   /** Raising it changes the pod template, and so replaces the pods. */
@@ -203,6 +205,7 @@ export class Pod {
         restartPolicy: app.restartPolicy ?? (kind === "Job" ? "Never" : "Always"),
         containers: [],
         resources: kind === "DaemonSet" ? undefined : { requests: { memory: "256Mi" } },
+        ...app.podSpec,
       },
       status: machine ? this.#statusOn(machine, now) : this.#pendingStatus(),
     };
