@@ -114,6 +114,18 @@ export class TalosMethods {
     });
   }
 
+  /** @see The events in Talos's internal/app/machined/pkg/system/runner/restart/restart.go */
+  async serviceExits(address: string): Promise<Record<string, number[]>> {
+    const { services } = messageIn(await this.#channel.call(address, machine.serviceList, {}));
+    const entries = services.map(({ id, events: { events = [] } = {} }) => {
+      const exits = events
+        .slice(events.findLastIndex(({ state }) => state === "Starting") + 1)
+        .filter(({ msg }) => msg.includes("going to restart"));
+      return [id, exits.flatMap(({ ts }) => (ts ? timestampMs(ts) / 1000 : []))];
+    });
+    return Object.fromEntries(entries);
+  }
+
   async etcdMembers(address: string): Promise<EtcdMember[]> {
     // Without `queryLocal`, Talos may ask another node's member.
     const answer = await this.#channel.call(address, machine.etcdMemberList, { queryLocal: true });
@@ -152,9 +164,10 @@ export class TalosMethods {
     messageIn(await this.#channel.call(address, TimeService.method.timeCheck, { server }));
   }
 
-  /** Lists a directory, without the directory itself. */
-  async listFiles(address: string, root: string): Promise<FileEntry[]> {
-    const answer = await this.#channel.call(address, machine.list, { root, recursionDepth: 1 });
+  /** Lists a directory, without the directory itself. Names are relative to the directory. */
+  async listFiles(address: string, root: string, recursionDepth = 1): Promise<FileEntry[]> {
+    const request = { root, recurse: recursionDepth > 1, recursionDepth };
+    const answer = await this.#channel.call(address, machine.list, request);
     return filesIn(answer).flatMap(({ relativeName: name, isDir, mode, size }) => {
       const type = isDir ? "directory" : mode & fileTypeBits ? "other" : "file";
       return name === "." ? [] : { name, type, bytes: Number(size) };

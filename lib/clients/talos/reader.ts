@@ -137,6 +137,34 @@ export class TalosReader {
     );
   }
 
+  serviceExits(address: string) {
+    return this.api.serviceExits(address);
+  }
+
+  // Talos fills in its PCIDevice resources once, as soon as udev runs. They lack the drivers that
+  // are loaded or bound later, and keep those that let go, so only sysfs has the current driver.
+  async boundDevices(address: string) {
+    const [devices, files = []] = await Promise.all([
+      this.api.get(address, "pcidevices"),
+      this.listFiles(address, "/sys/bus/pci/drivers", 2),
+    ]);
+    return devices.flatMap(({ metadata, spec }) => {
+      const driver = files.find(({ name }) => name.endsWith(`/${metadata.id}`))?.name.split("/")[0];
+      const id = `${spec.vendor_id}:${spec.product_id}`.replaceAll("0x", "");
+      return driver ? { id, name: spec.product ?? id, driver } : [];
+    });
+  }
+
+  moduleParameter(address: string, module: string, name: string) {
+    return this.api.readFile(address, `/sys/module/${module}/parameters/${name}`).catch((error) => {
+      // Some parameters can only be written.
+      const isHidden = /no such file|permission denied|not supported|not permitted/;
+      if (hasStatus(error, Code.Unknown, Code.NotFound) && isHidden.test(error.reason))
+        return undefined;
+      throw error;
+    });
+  }
+
   async timeServerError(address: string) {
     const query = (server: string) =>
       this.api.checkTime(address, server).then(
@@ -241,8 +269,8 @@ export class TalosReader {
     return partitions;
   }
 
-  async listFiles(address: string, path: string) {
-    return this.api.listFiles(address, path).catch((error) => {
+  async listFiles(address: string, path: string, depth?: number) {
+    return this.api.listFiles(address, path, depth).catch((error) => {
       // Talos 1.14 reports a missing path as Unknown, so the text has to decide.
       if (
         hasStatus(error, Code.Unknown, Code.NotFound) &&

@@ -2,6 +2,7 @@
 
 import { dirname } from "node:path/posix";
 import { isDeepStrictEqual } from "node:util";
+import { findMixedNvidiaBranches } from "../../machine-config/extensions.ts";
 import { diskSelectorIn } from "../../machine-config/install-disk.ts";
 import {
   grubEdit,
@@ -157,7 +158,7 @@ export function contradictionWarnings(
           `${kubernetesVersion}. pulumi up refuses that. Use <kubernetesVersion> as the image's tag`,
       );
     const schematic = schematics.get(hostname) as DeclaredSchematic;
-    const modules = describeMissingModules(config, schematic);
+    const modules = [...describeMissingModules(config, schematic), ...describeBranches(schematic)];
     const kernel = describeIgnoredArguments({ ...cluster, ...node }, config, schematic);
     const overrides = describeOverrides(cluster, node, config);
     return [...new Set([...pins, ...modules, ...kernel, ...overrides])].map((detail) => ({
@@ -187,6 +188,13 @@ function* describeOverrides(cluster: Cluster, { role, installDisk }: Node, confi
     yield `a patch overrides phoebe:allowSchedulingOnControlPlanes with ${scheduling}. Remove the ` +
       "setting from the patch, unless only these nodes are meant to differ";
   }
+}
+
+function* describeBranches({ file, text }: DeclaredSchematic) {
+  const mixed = findMixedNvidiaBranches(text);
+  if (mixed.length > 0)
+    yield `${file} has NVIDIA extensions of different branches (${mixed.join(", ")}). pulumi up ` +
+      "gives no node that image. Use only one of -lts and -production";
 }
 
 function describeMissingModules(config: string, { file, text }: DeclaredSchematic): string[] {

@@ -7,7 +7,7 @@ import { seemsToContainSecret } from "../secrets/detection.ts";
 
 /** One part of a schematic. `name` is a single line without secrets, and so can be printed. */
 export interface SchematicItem {
-  readonly kind: "extension" | "kernel argument" | "overlay" | "setting";
+  readonly kind: "extension" | "kernel argument" | "overlay" | "overlay option" | "setting";
   readonly name: string;
 }
 
@@ -37,6 +37,21 @@ function withoutSecretValue(argument: string): string {
 export const showArgument = (argument: string) =>
   truncate(withoutSecretValue(argument), maxNameLength);
 
+/** Hides a line of an overlay's option, such as `gpu_mem=32` in `configTxt`, if it may be secret. */
+function showOptionLine(key: string, line: string): string {
+  const maySecret = /pass|pw[^mr]|psk|key|secret|token|:\/\/|[\w+/]{32}/i.test(`${key} ${line}`);
+  return `${key}: ${maySecret || seemsToContainSecret(line) ? redacted : line}`;
+}
+
+/** Lists the lines of an overlay's options, each with its option's key. */
+const optionLinesOf = (options: unknown) =>
+  Object.entries(isMapping(options) ? options : {}).flatMap(([key, value]) =>
+    (typeof value === "string" ? value : JSON.stringify(value))
+      .trim()
+      .split(/\s*\n\s*/)
+      .map((line) => ({ key, line })),
+  );
+
 function entriesOf(text: string): Entry[] {
   const content = parse(text);
   const customization = valueAt(content, "customization");
@@ -50,7 +65,12 @@ function entriesOf(text: string): Entry[] {
     value: JSON.stringify([kind, name, value]),
   });
   return [
-    ...stringsIn(valueAt(overlay, "name")).map((name) => entry("overlay", name, overlay)),
+    ...stringsIn(valueAt(overlay, "name")).map((name) =>
+      entry("overlay", name, valueAt(overlay, "image")),
+    ),
+    ...optionLinesOf(valueAt(overlay, "options")).map(({ key, line }) =>
+      entry("overlay option", showOptionLine(key, line), line),
+    ),
     ...stringsIn(systemExtensions).map((name) => entry("extension", name, name)),
     ...stringsIn(extraKernelArgs).map((argument) =>
       entry("kernel argument", withoutSecretValue(argument), argument),

@@ -4,7 +4,7 @@ import type { SystemState } from "../../clients/talos/api.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { waitFor } from "../model/wait.ts";
+import { orUnknown, waitFor } from "../model/wait.ts";
 import { identify } from "../observe/observe.ts";
 import { bootPreviousEntry } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
@@ -51,10 +51,19 @@ export async function waitForReboot(
     nodes: [node],
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
+    explain: async () => (isShuttingDown ? describeStopping(context, node) : []),
     remedies: () =>
       isShuttingDown ? [endShutdown(node)] : remediesForSilence(node, into === "new image"),
   });
   context.report({ type: "changed", change: { type: "reboot" } });
+}
+
+/** Names the services that a shutdown waits for. */
+async function describeStopping({ talos }: Context, { address }: NodeRef): Promise<string[]> {
+  const services = (await orUnknown(talos.services(address))) ?? [];
+  return services.flatMap(({ name, state }) =>
+    state === "Stopping" ? `its service ${name} does not stop` : [],
+  );
 }
 
 const endShutdown = ({ hostname }: NodeRef) =>

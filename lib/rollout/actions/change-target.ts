@@ -3,7 +3,7 @@
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import type { NodePulls } from "../model/plan.ts";
-import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
+import type { Batch } from "../model/step.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 
@@ -25,8 +25,8 @@ export interface ChangeTarget {
   readonly node: NodeSpec;
   readonly observedNode: ConfiguredNode;
   readonly situation: Situation;
-  /** Present if the run upgrades the node, and then changes its config. */
-  readonly configAfterUpgrade?: ConfigAfterUpgrade;
+  /** Whether the node's next task replaces its image. */
+  readonly isUpgradedNext?: boolean;
   /** The images that the `preflight` step was to pull on the node. */
   readonly pulls?: NodePulls;
   /** The declared nodes that are not paused. */

@@ -8,9 +8,17 @@ import type { NodePulls, PlannedPull } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, sleep, waitFor } from "../model/wait.ts";
 import { StopError } from "../stop/error.ts";
+import { edit } from "../stop/remedy.ts";
 
-/** Matches the registry errors that a retry would not fix. */
-const permanentErrors = /not found|unauthorized|forbidden|denied|manifest unknown/i;
+/**
+ * Matches the registry errors that a retry would not fix. Image Factory answers 400 if a version of
+ * Talos lacks an extension or the overlay of a schematic.
+ */
+const permanentErrors = /not found|unauthorized|forbidden|denied|manifest unknown|400 Bad Request/i;
+
+const checkExtensions = edit(
+  "Check that this version of Talos has each extension and the overlay of the schematic.",
+);
 
 /**
  * Pulls all of a node's images at once.
@@ -37,6 +45,9 @@ export async function pullImages(context: Context, node: NodePulls): Promise<voi
       code: needsConfig ? "image-needs-config" : "image-unavailable",
       nodes: [node],
       facts,
+      remedies: facts.some((fact) => /installer.*400 Bad Request/.test(fact))
+        ? [checkExtensions]
+        : [],
       mayClear: !facts.some((fact) => permanentErrors.test(fact)),
     });
   }

@@ -20,10 +20,10 @@ import { cutOffOf } from "../health/between-nodes.ts";
 import { describeFault } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
 import {
-  awaitsConfig,
   type Baseline,
   haltedNodesIn,
   isReverted,
+  precedesEdit,
   type RecordedChange,
   releasesIn,
 } from "../model/baseline.ts";
@@ -340,7 +340,7 @@ export function adviseWhileNodesDiffer(
 /**
  * Returns the advice to run again, if the rollout has halted between a node's upgrade and its
  * config, and nothing points at another cause. The next run tries that config as the fix
- * (plan/node.ts), so the advice is given only at a node's first halt.
+ * (plan/repairs.ts), so the advice is given only at a node's first halt.
  */
 export function adviseAwaitedConfig(
   baseline: Baseline,
@@ -352,7 +352,7 @@ export function adviseAwaitedConfig(
     (each) => each.action === "fix" && each.because && each.because !== "minor version",
   );
   const waiting = hostnames.filter(
-    (hostname) => awaitsConfig(baseline, hostname) && !haltedNodesIn(baseline).includes(hostname),
+    (hostname) => precedesEdit(baseline, hostname) && !haltedNodesIn(baseline).includes(hostname),
   );
   if (hasOtherCause || baseline.rolledBack || waiting.length === 0) return [];
   return [

@@ -137,6 +137,7 @@ function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
     if (hostname === undefined) return true;
+    // Only for a rollout that was begun by version 0.8 or older.
     const isExpected = !isLast && awaitsConfig(baseline, hostname) && mayAwaitConfig(fault);
     return compared.includes(hostname) && !isExpected;
   };

@@ -4,7 +4,14 @@ import { overrideFor } from "../../config/checks.ts";
 import { isAllowed } from "../../config/overrides.ts";
 import type { Severities } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
-import { isEssential, isExtension, unmet } from "../model/conditions.ts";
+import {
+  isAboutLinks,
+  isEssential,
+  isExtension,
+  isProbe,
+  isWaitingExtension,
+  unmet,
+} from "../model/conditions.ts";
 import { allowForRun } from "../stop/override-remedies.ts";
 import { maxListed } from "./facts.ts";
 import { digestOf, isKnownKind } from "./workloads.ts";
@@ -64,12 +71,15 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
 }
 
 /**
- * Builds the advice to accept these faults with `PHOEBE_ALLOW`. Empty if none can be accepted.
+ * Builds the advice to accept these faults with `PHOEBE_ALLOW`. Empty if none can be accepted. An
+ * extension that waits is never offered, because Talos would then reboot the node every 70 minutes.
  *
  * @param kept - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
  */
 export const allowFaults = (faults: readonly KnownFault[], kept: readonly string[]) =>
-  allowForRun(faults.slice(0, maxListed).map(nameOfFault), kept);
+  faults.some(isWaitingExtension)
+    ? []
+    : allowForRun(faults.slice(0, maxListed).map(nameOfFault), kept);
 
 export const withoutAllowed = <T extends Condition>(
   conditions: readonly T[],
@@ -77,9 +87,11 @@ export const withoutAllowed = <T extends Condition>(
 ) => conditions.filter((fault) => !isAllowed(allow, nameOfFault(fault)));
 
 /**
- * Whether a condition is expected to fail between a node's upgrade and its config change. A new
- * extension's service waits for its config, and a Talos controller may fail to load a kernel module
- * that the new config no longer lists.
+ * Whether the config that follows an upgrade may cure a fault. For example, the new Talos may have
+ * renamed a link or dropped a sysctl, or an extension may need a document that only it knows.
  */
-export const mayAwaitConfig = ({ subject, type }: Condition) =>
-  type === "ControllerHealthy" || isExtension(subject.part);
+export const mayAwaitConfig = (fault: Condition) =>
+  ["ControllerHealthy", "OsSettingEffective"].includes(fault.type) ||
+  isAboutLinks(fault) ||
+  isProbe(fault) ||
+  isExtension(fault.subject.part);

@@ -5,7 +5,7 @@
 
 import { isVolumeSetting } from "../../machine-config/os-settings.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
-import { isAboutLinks, isEssential, unmet } from "../model/conditions.ts";
+import { isAboutLinks, isEssential, isUnfinishedBoot, unmet } from "../model/conditions.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { stateIdOf } from "../model/skips.ts";
@@ -48,6 +48,8 @@ export function selectEarlierFaults(
  *   which case only essential faults count.
  * @param options.active - The node's active config, if it has been read.
  * @param options.allow - The names of the faults that the user accepts.
+ * @param options.mustFinishBoot - Whether a boot has to end even if the previous boot never did.
+ *   Talos takes an upgrade back if its boot does not end.
  */
 export function findFaults(
   conditions: readonly Condition[],
@@ -56,6 +58,7 @@ export function findFaults(
     readonly active?: string;
     readonly earlier: EarlierFaults;
     readonly allow: readonly string[] | undefined;
+    readonly mustFinishBoot?: boolean;
   },
 ): Condition[] {
   const { before, active, earlier, allow } = options;
@@ -71,7 +74,9 @@ export function findFaults(
   const compared = conditions.filter(
     (each) => !isRemovedResource(each) && !(before.isNew && isOrdinaryWhenNew(each)),
   );
-  return withoutAllowed(worseThan(severitiesOf(tolerated), compared), allow);
+  const unfinished = options.mustFinishBoot ? compared.filter(isUnfinishedBoot) : [];
+  const faults = new Set([...worseThan(severitiesOf(tolerated), compared), ...unfinished]);
+  return withoutAllowed([...faults], allow);
 }
 
 /**
@@ -88,13 +93,11 @@ export const faultsOf = (
  * its own faults cannot be told from cluster-wide ones, and these faults also occur in clusters
  * that work.
  */
-const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
+const isOrdinaryWhenNew = ({ subject, type }: Condition) =>
   // A Talos controller may wait for a CRD or an approver that Flux installs, or for a discovery
   // service. The controller that renders the control plane's files is the exception: it waits for
   // nothing, and if it fails, the static pods would not start after a reboot.
   (type === "ControllerHealthy" && subject.part !== "k8s.RenderConfigsStaticPodController") ||
-  // One schematic serves all nodes, and only some of them may configure an extension.
-  reason === "Unconfigured" ||
   // An adopted node may have lacked the argument for years.
   type === "KernelArgumentSet";
 

@@ -4,8 +4,7 @@ import { type ConfigMode, livePartOf } from "../../machine-config/impact.ts";
 import type { Stop } from "../stop/stop.ts";
 
 export type NodeChange =
-  /** Installs the declared image, and reboots. */
-  | { readonly type: "upgrade" }
+  | UpgradeChange
   | ConfigChange
   /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
   | {
@@ -13,6 +12,15 @@ export type NodeChange =
       /** Whether the reboot may restore the node's earlier state, so that it counts as a revert. */
       readonly restores?: boolean;
     };
+
+/** Installs the declared image, and reboots. */
+export interface UpgradeChange {
+  readonly type: "upgrade";
+  /** The config that the node boots the image with, if that is not its active config. */
+  readonly config?: string;
+  /** Whether the node has further settings to get, besides the versions of Kubernetes. */
+  readonly isFollowedByEdit?: boolean;
+}
 
 export interface ConfigChange {
   readonly type: "config";
@@ -55,6 +63,7 @@ export const disruptedBy = (change: NodeChange): ConfigMode =>
 
 /** The configs that a change makes active, in order. */
 export function configsOf(change: NodeChange): string[] {
+  if (change.type === "upgrade" && change.config) return [change.config];
   if (change.type !== "config") return [];
   const { strategy, config } = change;
   return strategy.method === "try-then-reboot" ? [strategy.livePart, config] : [config];

@@ -63,8 +63,8 @@ export type ConditionType =
   | "NoPressure"          // Its Node has no pressure condition, such as DiskPressure.
   // A node that is being changed. Its Node and pods must also reflect the current boot and config:
   | "KubeletCurrent"      // The kubelet has the config's version.
-  | "OsSettingEffective"  // A volume, kernel module or sysctl took effect.
-  | "HardwarePresent"     // A disk or a resource is back after a reboot.
+  | "OsSettingEffective"  // A volume, module, sysctl or extension's document took effect.
+  | "HardwarePresent"     // A disk, a device's driver or a resource is back after a reboot.
   | "KernelArgumentSet"   // The node has booted with a kernel argument of its schematic.
   | "RoomKept"            // An edit has left it room for the pods that it had.
   | "NodeIpKept"          // Its Node and its etcd have the addresses that they had before.
@@ -210,6 +210,14 @@ export const isAboutLinks = ({ type }: KnownFault) =>
 
 /** Whether a service belongs to a system extension. */
 export const isExtension = (service = "") => service.startsWith("ext-");
+
+/** Whether a fault shows that a node's boot has not ended, so that Talos is going to reboot it. */
+export const isUnfinishedBoot = ({ type, reason }: Pick<Condition, "type" | "reason">) =>
+  reason === "HoldsBoot" || (type === "MachineRunning" && reason === "booting");
+
+/** Whether an extension waits for its document or a device, and so holds this boot or the next. */
+export const isWaitingExtension = ({ reason }: KnownFault & { readonly reason?: string }) =>
+  reason === "HoldsBoot" || reason === "WillHoldBoot";
 
 /** Whether this is a condition that a node needs in order to do its job. */
 export function isEssential({ subject, type }: KnownFault): boolean {

@@ -25,7 +25,7 @@ export function selectForDryRun(planned: readonly PlannedNode[], observed: Obser
     if (machine?.state !== "configured" || findings.some(prevents)) return [];
     const isEdited = tasks.some(
       ({ action }) =>
-        action.type === "config" && action.changes.some(({ effect }) => effect !== "version"),
+        "changes" in action && action.changes?.some(({ effect }) => effect !== "version"),
     );
     // Up to Talos 1.13, a dry run would keep a config in try mode from being reverted.
     const mayBeTrying = changesBetween(machine.active, machine.persisted).length > 0;

@@ -1,9 +1,13 @@
-/** The configs that a node gets while the cluster does not run the declared Kubernetes yet. */
+/** The configs that a node gets while it or the cluster does not run the declared versions yet. */
 
-import { keepKubernetesVersions } from "../../machine-config/kubernetes-versions.ts";
+import { componentsBehind, keepCommonSettings } from "../../machine-config/component-settings.ts";
+import { withImageSettings } from "../../machine-config/extensions.ts";
+import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { type Condition, isFailing } from "../model/conditions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { mayDowngrade } from "../validation/downgrade.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
+import type { Situation } from "./task.ts";
 
 /** Stands for the active config of a node that has not joined, and so has no versions to keep. */
 export const noConfig = "";
@@ -26,3 +30,43 @@ export function finalConfig(node: NodeSpec, active: string, inputs: PlanInputs):
     ? withRunningVersions(node, active, inputs)
     : node.machineConfig;
 }
+
+/** Returns the declared config with the Kubernetes versions of a node's active config. */
+function withVersionsOf(active: string, { machineConfig }: NodeSpec): string {
+  const kubelet = versionIn(active, "kubelet");
+  return kubelet ? keepKubernetesVersions(machineConfig, active, kubelet) : machineConfig;
+}
+
+/** Whether a node has another version of Kubernetes than its declared config. */
+export const awaitsKubernetes = (node: NodeSpec, active: string): boolean =>
+  withVersionsOf(active, node) !== node.machineConfig;
+
+/** Returns as much of the declared config as a node can get before Kubernetes is upgraded. */
+export const configForRunningKubernetes = (node: NodeSpec, active: string): string =>
+  withoutEarlyAdditions(node, active, withVersionsOf(active, node));
+
+/**
+ * Removes newly added settings from a config, for the Kubernetes components that still run the old
+ * minor version. A crashing component keeps its new settings, which may be the fix.
+ */
+export function withoutEarlyAdditions(
+  node: NodeSpec,
+  active: string,
+  config: string,
+  conditions: readonly Condition[] = [],
+): string {
+  const components = componentsBehind(config, node.machineConfig).filter(
+    (component) => !isFailing(conditions, "ComponentsStart", component),
+  );
+  // First find the settings that both configs have, and then reduce `config` to those settings.
+  const common = keepCommonSettings(active, config, components);
+  return keepCommonSettings(config, common, components);
+}
+
+/** Adds to a config the declared settings that come with the node's new image. */
+export const configWithImage = ({ node, imageBringsSettings }: Situation, config: string) =>
+  imageBringsSettings ? withImageSettings(config, node.machineConfig) : config;
+
+/** Takes those settings out of a config that the node gets before its new image. */
+export const configBeforeImage = ({ machine, imageBringsSettings }: Situation, config: string) =>
+  imageBringsSettings ? withImageSettings(config, machine.active) : config;

@@ -1,6 +1,5 @@
 /** Decides what a node gets before any other node changes: a repair, a revert, or a fix. */
 
-import { componentsBehind, keepCommonSettings } from "../../machine-config/component-settings.ts";
 import { effectiveChanges, livePartOf, modeOf } from "../../machine-config/impact.ts";
 import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
@@ -16,7 +15,14 @@ import { type ConfiguredNode, isObservedBroken, mayHaveJoined } from "../observe
 import { endangersBoot } from "../validation/volumes.ts";
 import { observedFaultsOf, observedTroubleOf } from "./diagnosis/node-faults.ts";
 
-import { noConfig, withRunningVersions } from "./interim-config.ts";
+import {
+  awaitsKubernetes,
+  configBeforeImage,
+  configWithImage,
+  noConfig,
+  withoutEarlyAdditions,
+  withRunningVersions,
+} from "./interim-config.ts";
 import type { Situation, Stage } from "./task.ts";
 
 /**
@@ -29,9 +35,21 @@ import type { Situation, Stage } from "./task.ts";
  * 4. The node works, but its edit may fix what has stopped the rollout (halt/halt.ts).
  */
 export function planRepairs(situation: Situation): Stage[] {
+  const stages = selectRepairs(situation);
+  const upgradeAt = stages.findIndex(({ type }) => type === "upgrade");
+  return stages.map((stage, index) =>
+    upgradeAt >= 0 && index >= upgradeAt
+      ? { ...stage, config: configWithImage(situation, stage.config) }
+      : stage,
+  );
+}
+
+/** Like `planRepairs`, but each config still has the modules and documents of the old image. */
+function selectRepairs(situation: Situation): Stage[] {
   const { node, machine, kubeNode, upgrade } = situation;
   const active = mayHaveJoined(machine) ? machine.active : noConfig;
-  const config = withoutUnsafeReboot(machine, withRunningVersions(node, active, situation));
+  const declared = configBeforeImage(situation, withRunningVersions(node, active, situation));
+  const config = withoutUnsafeReboot(machine, declared);
 
   if (upgrade && dropsDocumentForDowngrade(situation, config))
     return [configRepair(config), imageRepair(config)];
@@ -68,6 +86,12 @@ function planReverts(situation: Situation, config: string): Stage[] {
   const imageIndex = findUndoneChange(baseline, node.hostname, [imageIdOf(node)]);
   const [revertsConfig, revertsImage] = [configIndex >= 0, imageIndex >= 0];
 
+  // No config can pass on an image that has never passed, whichever image replaces that one. But a
+  // broken node may need its config before it can install anything.
+  const hasFailedImage =
+    pendingChangeOf(kubeNode)?.healthBefore?.configId === "" && !isObservedBroken(machine);
+  if (upgrade && revertsConfig && hasFailedImage)
+    return [imageRepair(machine.active), configRepair(config)];
   if (!upgrade || !revertsImage) return revertsConfig ? [configRepair(config)] : [];
   if (!revertsConfig) return [imageRepair(machine.active)];
   // If the newer config was an attempt to fix the new image and has failed, the old config cannot
@@ -101,13 +125,14 @@ function planRecovery(situation: Situation, config: string): Stage[] {
   const { node, machine, kubeNode, observed, upgrade } = situation;
   const { active } = machine;
   if (upgrade && needsImageFirst(situation)) return [imageRepair(active)];
-  const repaired = withoutEarlyAdditions(node, machine, config);
+  const repaired = asRepair(node, machine, config);
   if (effectiveChanges(active, repaired).length > 0) return [configRepair(repaired)];
   if (isUnverified(kubeNode))
     return [{ type: upgrade ? "upgrade" : "verify", phase: "repair", config: active }];
   // A node can also break after its rollout has ended. A downgrade then counts as its repair, and
-  // so does any other image if the whole control plane is down.
-  const mayRepair = upgrade && (upgrade.isDowngrade || observed.api.state === "down");
+  // so does an image that brings settings, or any other image if the whole control plane is down.
+  const bringsEdit = configWithImage(situation, active) !== active;
+  const mayRepair = upgrade && (upgrade.isDowngrade || bringsEdit || observed.api.state === "down");
   return mayRepair ? [imageRepair(active)] : [];
 }
 
@@ -135,16 +160,20 @@ function planFixes(situation: Situation, config: string): Stage[] {
   // A new version of Kubernetes is never a fix.
   const kubelet = versionIn(active, "kubelet");
   const sameVersions = kubelet ? keepKubernetesVersions(config, active, kubelet) : config;
-  const fix = withoutEarlyAdditions(node, machine, sameVersions);
+  const fix = asRepair(node, machine, sameVersions);
   const isEdited = effectiveChanges(active, fix).length > 0;
   const configFix = isEdited ? [configRepair(fix)] : [];
   if (!hasHalted(baseline)) return correctsInterruptedEdit(situation, fix) ? configFix : [];
 
-  // The control plane usually gets all its upgrades before any config. If the new image needs the
-  // config, that order would halt at each node. So after a halt, each of those nodes gets both.
+  // A Kubernetes upgrade comes between the control plane's images and its configs. If workloads need
+  // both, that order would halt at each node. So after a halt, each of those nodes gets both.
   const isUpgraded = hasUpgraded(baseline, node.hostname);
   const isNextToUpgrade = upgrade && baseline.changes.some(({ kind }) => kind === "upgrade");
-  const needsBoth = isControlPlane(node) && isEdited && (isUpgraded || isNextToUpgrade);
+  const needsBoth =
+    isControlPlane(node) &&
+    awaitsKubernetes(node, active) &&
+    isEdited &&
+    (isUpgraded || isNextToUpgrade);
   if (!needsBoth && !haltedNodesIn(baseline).includes(node.hostname)) return [];
   // Apart from that case, another image is only a fix if the rollout has changed this node's image.
   const replacesImage = upgrade && (needsBoth || isUpgraded);
@@ -166,20 +195,11 @@ function correctsInterruptedEdit(situation: Situation, config: string) {
   );
 }
 
-/**
- * Removes newly added settings from a repair's config, for the Kubernetes components that still run
- * the old minor version. A crashing component keeps its new settings, which may be the fix.
- */
-function withoutEarlyAdditions(node: NodeSpec, machine: ConfiguredNode, config: string) {
-  if (!mayHaveJoined(machine)) return config;
-  const { conditions = [] } = machine.details ?? {};
-  const components = componentsBehind(config, node.machineConfig).filter(
-    (component) => !isFailing(conditions, "ComponentsStart", component),
-  );
-  // First find the settings that both configs have, and then reduce `config` to those settings.
-  const common = keepCommonSettings(machine.active, config, components);
-  return keepCommonSettings(config, common, components);
-}
+/** Leaves out of a repair what only the new minor version of Kubernetes knows. */
+const asRepair = (node: NodeSpec, machine: ConfiguredNode, config: string) =>
+  mayHaveJoined(machine)
+    ? withoutEarlyAdditions(node, machine.active, config, machine.details?.conditions)
+    : config;
 
 /** Whether a node works, but would lose its control plane pods in a reboot. */
 export function losesPodsInReboot(machine: ConfiguredNode): boolean {

@@ -17,6 +17,8 @@ export interface Situation extends PlanInputs {
   readonly baseline: Baseline | undefined;
   /** The change of the node's Talos image, if the run makes such a change. */
   readonly upgrade: Upgrade | undefined;
+  /** Whether the kernel modules and the extensions' documents change together with that image. */
+  readonly imageBringsSettings: boolean;
 }
 
 /** A state that a node passes on the way to its declared one. node.ts decides how it gets there. */

@@ -187,12 +187,6 @@ describe("a registry", () => {
 });
 
 describe("an upgrade needs one run with", () => {
-  test("an extension that waits for a config", async () => {
-    const { sim } = await ordinaryCluster();
-    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
-    await expectOneRun(sim);
-  });
-
   test("an extension that has always been restarting", async () => {
     const { sim } = await ordinaryCluster();
     for (const machine of sim.cluster.machines)

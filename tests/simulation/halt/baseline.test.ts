@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
+import { exitsAtOnce } from "../model/machine.ts";
 import { harmfulSchematic, type Json, merge } from "../model/machine-config.ts";
 import { type Setup, Simulation } from "../simulation.ts";
 import {
@@ -379,25 +380,11 @@ describe("a rollout of workers is halted by", () => {
     ]);
   });
 
-  test("an extension whose config was to follow the upgrade, and never came", async () => {
-    const sim = await smallCluster();
-    sim.stack.talosVersion = "v1.14.2";
-    sim.stack.patch("kubelet", "w1");
-    sim.after("upgrade w1", () => Object.assign(sim.machine("w1"), { hasIdleExtension: true }));
-    sim.after(
-      () => /w1 \S+ went from Talos/.test(sim.history()),
-      () => sim.kill(),
-    );
-    await sim.up();
-    sim.stack.revert("kubelet");
-    expectFailed(await sim.up(), ["halted", "w1: its ext-"]);
-  });
-
   test("a node that goes down during a drain, even if the drained one has a minor fault", async () => {
     const sim = await smallCluster({ workers: 2 });
     sim.stack.patch("needsReboot", "w2");
     sim.before("drain w2", () => {
-      sim.machine("w2").hasIdleExtension = true;
+      sim.machine("w2").crashingExtension = exitsAtOnce;
       sim.inject("powerOff", "w1");
     });
     const run = await sim.up();
@@ -423,9 +410,9 @@ describe("a fault that is older than the run", () => {
     expect((await converge(sim)).log.join("\n")).toMatch(/c1: an earlier problem: kube-scheduler/);
   });
 
-  test("such as an extension without a config does not fail an upgrade that is resumed", async () => {
+  test("such as an extension that exits at once does not fail an upgrade that is resumed", async () => {
     const sim = await Simulation.running({ workers: 1 });
-    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
+    for (const machine of sim.cluster.machines) machine.crashingExtension = exitsAtOnce;
     sim.stack.talosVersion = "v1.14.2";
     sim.after("upgrade c2", () => sim.kill());
     await sim.up();
@@ -435,7 +422,7 @@ describe("a fault that is older than the run", () => {
 
   test("is not missed because one request for the baseline fails", async () => {
     const sim = await smallCluster();
-    sim.machine("w1").hasIdleExtension = true;
+    sim.machine("w1").crashingExtension = exitsAtOnce;
     // The plan makes the first request, and the baseline the second.
     let requests = 0;
     rewriteTalos("services", (services, address) => {
@@ -450,7 +437,7 @@ describe("a fault that is older than the run", () => {
 
   test("does not make a node's change a repair that passes a halt", async () => {
     const sim = await withWorkers();
-    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
+    for (const machine of sim.cluster.machines) machine.crashingExtension = exitsAtOnce;
     sim.stack.patch("breakPods");
     expectFailed(await sim.up(), ["halted"]);
     expect(harmedIn(sim)).toEqual(["c1"]);

@@ -7,12 +7,16 @@ import { isOlder } from "../../../lib/util/versions.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import { Disks, pathOf } from "./disks.ts";
+import { type Card, Extensions } from "./extensions.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-config.ts";
 import { Network } from "./network.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
 import { Volumes } from "./volumes.ts";
+
+/** A `crashingExtension` that is never seen running. */
+export const exitsAtOnce = { runSeconds: 0, periodSeconds: 5 };
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
 export type Stage =
@@ -171,10 +175,19 @@ export class Machine {
   readonly replicaSynced: Lagging<boolean>;
   /** What its `harm` has broken by now. A reboot heals that for a moment. */
   readonly damage: Lagging<Harm["breaks"] | undefined>;
-  /** Whether it has an extension whose service waits for a config that it never gets. */
-  hasIdleExtension = false;
-  /** What that service waits for. */
-  idleExtensionAwaits = "extension service config";
+  readonly extensions: Extensions;
+  /** The maker of its graphics card, if it has one. */
+  card: Card | undefined;
+  /** Whether a device plugin offers that card as a resource. Pods may also use /dev/dri or DRA. */
+  hasPlugin = true;
+  /** Whether the card's driver loads, and does not take the card. */
+  driverFails: ((machine: Machine) => boolean) | undefined;
+  /** The parameters of each loaded kernel module. */
+  modules = new Map<string, readonly string[]>();
+  /** The extensions' services that have started, each with its document as text, and the time. */
+  started = new Map<string, { readonly config: string; readonly at: number }>();
+  /** How long its next shutdown waits for the service of ZFS. */
+  shutdownSeconds = 0;
   /** An extension's service that runs for `runSeconds` of every `periodSeconds` after a boot. */
   crashingExtension: { runSeconds: number; periodSeconds: number } | undefined;
   readonly controllers: Controllers;
@@ -199,6 +212,7 @@ export class Machine {
     this.disks = new Disks(hostname, () => this.retryVolumes());
     this.volumes = new Volumes(cluster, this.disks);
     this.controllers = new Controllers(cluster, this);
+    this.extensions = new Extensions(cluster, this);
     this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
     this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
     this.damage = lagging<Harm["breaks"] | undefined>(undefined);
@@ -409,6 +423,7 @@ export class Machine {
     this.mtu = this.configuredMtu ?? this.mtu;
     this.network.reconcile();
     this.controllers.reconcile();
+    this.extensions.reconcile();
     this.#reconcileDamage();
 
     const config = this.reconciledConfig.value;
@@ -440,7 +455,8 @@ export class Machine {
   #trackHealth(): void {
     const [pods, config] = [this.staticPodConfig.value, this.reconciledConfig.value];
     const hasVolumes = this.hasDataDisk && !this.volumes.hasFailure;
-    const isIntact = hasVolumes && !this.isBrokenByConfig && !config?.isIneffective;
+    const isIntact =
+      hasVolumes && !this.extensions.holdsBoot && !this.isBrokenByConfig && !config?.isIneffective;
     const isCurrent = !this.isControlPlane || pods?.specs.pods === config?.specs.pods;
     const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
     const { now } = this.#cluster.scheduler;
@@ -501,6 +517,7 @@ export class Machine {
   install(image: Image): void {
     this.installations++;
     if (this.#cluster.strikes("upgradeFallsBack", this)) return;
+    this.extensions.fallback = this.image;
     this.installed = image;
     const usesOldApi = isOlder(this.image.talosVersion, "v1.13.0");
     this.grubArguments = grubArgumentsFor(this.active, this.kernelArguments, usesOldApi);
@@ -548,7 +565,7 @@ export class Machine {
   }
 
   reboot(): void {
-    this.#enter("rebooting", 3, () => this.powerCycle());
+    this.#enter("rebooting", 3 + 2 * this.shutdownSeconds, () => this.powerCycle());
   }
 
   reset(labels: readonly string[]): void {
@@ -634,6 +651,7 @@ export class Machine {
     this.active = this.persisted;
     this.bootConfig = this.persisted;
     this.reportsPersisted = false;
+    this.extensions.boot();
 
     if (!this.active) this.#enter("maintenance");
     else if (this.active.breaks.boot || this.volumes.holdsBoot) this.#enter("booting");

@@ -14,11 +14,23 @@ const schematics: Record<string, Json> = {
   board: { overlay: { image: "siderolabs/sbc-raspberrypi", name: "rpi_generic" } },
 };
 
+/** Returns the ID of the schematic with these official extensions, such as `nut-client`. */
+export const schematicWith = (...extensions: string[]) =>
+  ["with", ...extensions].join("__").replaceAll("-", "_");
+
+/** The inverse of `schematicWith`. Empty for any other ID. */
+export const extensionsOf = (id: string): string[] =>
+  id.startsWith("with__") ? id.replaceAll("_", "-").split("--").slice(1) : [];
+
 /** Returns a schematic's YAML. */
 export function schematicTextOf(id: string): string {
   if (id === "plain") return "";
   if (schematics[id]) return JSON.stringify(schematics[id]);
-  return `customization: { systemExtensions: { officialExtensions: [${id}] } }`;
+  const names =
+    extensionsOf(id)
+      .map((name) => `siderolabs/${name}`)
+      .join(", ") || id;
+  return `customization: { systemExtensions: { officialExtensions: [${names}] } }`;
 }
 
 /** Returns the kernel arguments that an image has besides Talos's defaults. */

@@ -147,6 +147,20 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  serviceExits(address: string) {
+    return this.query("serviceExits", address, ({ extensions }) => extensions.exits);
+  }
+
+  boundDevices(address: string) {
+    return this.query("boundDevices", address, ({ extensions }) => extensions.boundDevices);
+  }
+
+  moduleParameter(address: string, module: string, name: string) {
+    return this.query("moduleParameter", address, ({ extensions }) =>
+      extensions.parameterOf(module, name),
+    );
+  }
+
   platform(address: string) {
     return this.query("platform", address, () => "metal");
   }
@@ -321,7 +335,7 @@ class FakeTalosQueries implements TalosQueries {
 
   osSettings(address: string, kinds: OsSettingKind[]) {
     return this.query("osSettings", address, (machine) => {
-      const { modules, sysctls } = status.osSettingsOf(machine.reconciledConfig.value);
+      const { modules, sysctls } = status.osSettingsOf(machine);
       return {
         ...(kinds.includes("volume") && { volumes: status.volumesOf(machine) }),
         ...(kinds.includes("module") && { modules }),

@@ -15,7 +15,8 @@ import type {
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import { etcdErrors } from "./machine.ts";
-import type { Json, MachineConfig } from "./machine-config.ts";
+import type { MachineConfig } from "./machine-config.ts";
+import { extensionsOf, schematicTextOf } from "./schematics.ts";
 import { timestamp } from "./storage.ts";
 
 /** A machine's active and persisted configs. */
@@ -34,7 +35,7 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   // Talos 1.14 retries a failed installation as a part of its boot.
   if (stage === "installing" && machine.faults.has("installFails"))
     return { stage: "booting", unmetConditions: [] };
-  if (stage === "running" && machine.isHealthy && machine.hasIdleExtension)
+  if (stage === "running" && machine.isHealthy && machine.extensions.holdsBoot)
     return { stage: "booting", unmetConditions: [] };
   if (stage !== "running" || (machine.isHealthy && (isEtcdHealthy || !isControlPlane)))
     return { stage, unmetConditions: [] };
@@ -47,7 +48,7 @@ export function machineStatusOf(machine: Machine): MachineStatus {
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
   ].filter((condition) => condition !== false);
   const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
-  return { stage: awaitsEtcd ? "booting" : stage, unmetConditions };
+  return { stage: awaitsEtcd || machine.extensions.holdsBoot ? "booting" : stage, unmetConditions };
 }
 
 const serviceProblemsOf = ({ isControlPlane, isEtcdHealthy, etcd, kubelet }: Machine) =>
@@ -80,13 +81,15 @@ export function servicesOf(machine: Machine, cluster: Cluster): Service[] {
       ...(awaitsTime(machine) && { state: "Waiting", lastEvent: etcdErrors.clock }),
     },
   ];
-  const lastEvent = `Waiting for ${machine.idleExtensionAwaits}`;
-  const extensions: Service[] = machine.hasIdleExtension
-    ? [{ name: "ext-nut-client", state: "Waiting", healthy: false, lastEvent }]
-    : [];
+  const extensions = machine.extensions.services;
   if (machine.crashingExtension) {
     const runs = extensionStartOf(machine, scheduler.now) !== undefined;
-    extensions.push({ name: "ext-tailscale", state: runs ? "Running" : "Waiting", healthy: false });
+    const exited = { state: "Waiting", lastEvent: "Error running ext-tailscale, going to restart" };
+    extensions.push({
+      name: "ext-tailscale",
+      healthy: false,
+      ...(runs ? { state: "Running" } : exited),
+    });
   }
   return [...(machine.isControlPlane ? services : services.slice(0, 2)), ...extensions];
 }
@@ -107,6 +110,7 @@ export function serviceStartsOf(machine: Machine, now: number): Record<string, s
   const extensionStart = extensionStartOf(machine, now);
   return {
     machined: timestamp(machine.bootedAt),
+    ...machine.extensions.starts,
     ...(machine.kubelet.value && { kubelet: timestamp(machine.startedAt.kubelet) }),
     ...(extensionStart !== undefined && { "ext-tailscale": timestamp(extensionStart) }),
   };
@@ -202,15 +206,12 @@ export function diagnosticsOf(machine: Machine): ComponentError[] {
 }
 
 /** The status of a config's kernel modules and sysctls. */
-export function osSettingsOf(config: MachineConfig | undefined): OsSettingsStatus {
+export function osSettingsOf(machine: Machine): OsSettingsStatus {
+  const config = machine.reconciledConfig.value;
   const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
-  const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
   const file = "/proc/sys/vm/unknown";
   return {
-    modules: {
-      loaded: modules.filter((name) => name !== "unknown"),
-      errors: modules.includes("unknown") ? { unknown: "module not found" } : {},
-    },
+    modules: { loaded: [...machine.modules.keys()], errors: machine.extensions.moduleErrors },
     sysctls: {
       applied: Object.fromEntries(
         Object.keys(sysctls).map((key) => [`proc.sys.${key}`, sysctls[key]]),
@@ -228,7 +229,8 @@ export function volumesOf({ volumes, reconciledConfig: { value }, active }: Mach
 /** What a machine reports in maintenance mode. */
 export function factsOf(machine: Machine): MachineFacts {
   const { links, dhcpAddress, address } = machine;
-  const { talosVersion } = machine.image;
-  const image = { talosVersion, secureBoot: false, platform: "metal", schematic: "" };
+  const { talosVersion, schematicId } = machine.image;
+  const schematic = extensionsOf(schematicId).length > 0 ? schematicTextOf(schematicId) : "";
+  const image = { talosVersion, secureBoot: false, platform: "metal", schematic };
   return { links, addresses: [`${dhcpAddress ?? address}/24`], memoryMebibytes: 8192, ...image };
 }

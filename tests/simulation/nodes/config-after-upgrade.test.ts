@@ -26,20 +26,23 @@ describe.each(["verification-failed", "halted"] as const)(
       return sim;
     }
 
-    test.each([{}, { kubernetesVersion: "v1.35.2" }])(
-      "first advises the run that applies the patch, beside %j",
-      async (edit) => {
-        const sim = await withUpgrade(lacksPatch);
-        Object.assign(sim.stack, edit).patch("kubelet");
-        // A node is verified before its config, but compared with the baseline only before the next node.
-        for (const hostname of code === "halted" ? ["c1"] : ["c1", "c2", "c3"]) {
-          const run = await sim.up();
-          expectFailed(run, [code]);
-          expect(run.remedies[0]).toMatchObject(toRunAgain(hostname));
-        }
-        await converge(sim);
-      },
-    );
+    test("is avoided by the patch, which each node gets before the next is upgraded", async () => {
+      const sim = await withUpgrade(lacksPatch);
+      sim.stack.patch("kubelet");
+      await converge(sim);
+    });
+
+    test("first advises the run that applies a patch which has waited for Kubernetes", async () => {
+      const sim = await withUpgrade(lacksPatch);
+      Object.assign(sim.stack, { kubernetesVersion: "v1.35.2" }).patch("kubelet");
+      // A node that fails its own verification gets the patch at once.
+      if (code === "halted") {
+        const run = await sim.up();
+        expectFailed(run, [code]);
+        expect(run.remedies[0]).toMatchObject(toRunAgain("c1"));
+      }
+      await converge(sim);
+    });
 
     test("first advises going back once the patch has not helped, and spares the others", async () => {
       const sim = await withUpgrade(isUpgraded);

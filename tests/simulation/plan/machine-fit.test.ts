@@ -183,7 +183,10 @@ describe("links", () => {
       "systemExtensions: { officialExtensions: [siderolabs/intel-ucode] }",
       /^refused \[install-virtual-ip]/,
     ],
-    ["systemExtensions: { officialExtensions: [siderolabs/thunderbolt] }", /^warned/],
+    [
+      "systemExtensions: { officialExtensions: [siderolabs/thunderbolt] }",
+      /^refused \[network-extension](?!.*\[install-virtual-ip])/s,
+    ],
     ["extraKernelArgs: [net.ifnames=0]", /^warned/],
   ])("a missing one, if only the booted image has %s", async (customization, expected) => {
     reports({ schematic: `customization: { ${customization} }` });

@@ -33,6 +33,8 @@ export interface StackNode {
   kexec?: boolean;
   /** Overrides the stack's version. */
   talosVersion?: string;
+  /** Overrides the stack's schematic. */
+  schematicId?: string;
   /** Raising this number permits phoebe to reinstall a wiped node. */
   generation: number;
   eraseData?: string[];
@@ -159,7 +161,7 @@ export class Stack {
   }
 
   #specOf({ patches, hostname, address, role, paused, generation }: StackNode): NodeSpec {
-    const { schematicId } = this;
+    const { schematicId = this.schematicId } = this.node(hostname);
     const talosVersion = this.node(hostname).talosVersion ?? this.talosVersion;
     const installerImage = installerOf({ talosVersion, schematicId }).replace(
       /.*(?=\/)/,

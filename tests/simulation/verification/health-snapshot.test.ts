@@ -81,12 +81,6 @@ test("a new node is verified like a changed one", async () => {
   expectFailed(await sim.up(), ["verification-failed", "kubelet"]);
 });
 
-test("an extension without a config is only a warning for a new node", async () => {
-  const sim = new Simulation({ controlPlane: 1, workers: 1 });
-  sim.machine("w1").hasIdleExtension = true;
-  expect((await converge(sim)).log.join("\n")).toContain("w1: a problem: its ext-nut-client");
-});
-
 test("a regression between a worker's upgrade and its next reboot stops that reboot", async () => {
   const sim = await smallCluster({ workers: 2, storage: "longhorn" });
   sim.cluster.storage.rebuildSeconds = 1800;

@@ -88,7 +88,7 @@ describe("an upgrade that renames a card", () => {
     const sim = await withStorageCard("enp5s0np0");
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.patch("kubelet");
-    expectFailed(await sim.up(), ["verification-failed", { nodes: ["c1"] }]);
+    expectFailed(await sim.up(), ["not-rolled-back", { nodes: ["c1"] }]);
   });
 });
 

@@ -1,7 +1,6 @@
 /** Situations in which what a cluster reports at one moment is incomplete or misleading. */
 import { describe, expect, test } from "vitest";
 import { ClientError } from "../../../lib/util/errors.ts";
-import type { Machine } from "../model/machine.ts";
 import { referencedSecret } from "../model/machine-config.ts";
 import { failuresOf } from "../model/talos-status.ts";
 import { Simulation } from "../simulation.ts";
@@ -44,55 +43,6 @@ test("after a failed key sync, STATE's keys are rolled back before the node rebo
     "applyConfig w1 staged",
     "reboot w1",
   ]);
-});
-
-describe("a new schematic whose extension service waits for its config", () => {
-  const serviceConfig = { apiVersion: "v1alpha1", kind: "ExtensionServiceConfig", name: "nut" };
-  const isAwaitingServiceConfig = ({ stage, image, active }: Machine) =>
-    stage === "running" &&
-    image.schematicId === otherSchematic &&
-    active?.ofKind(serviceConfig.kind).length === 0;
-
-  async function withService(name: string) {
-    const sim = await Simulation.running({ workers: 1 });
-    const isAwaitingAt = (address = "") =>
-      isAwaitingServiceConfig(sim.cluster.machineAt(address) as Machine);
-    rewriteTalos("machineStatus", (status, asked) =>
-      isAwaitingAt(asked) ? { ...status, stage: "booting" } : status,
-    );
-    rewriteTalos("services", (services, address) =>
-      isAwaitingAt(address) ? [...services, { name, state: "Waiting", healthy: false }] : services,
-    );
-    sim.stack.schematicId = otherSchematic;
-    return sim;
-  }
-
-  test("is rolled out together with that config", async () => {
-    const sim = await withService("ext-nut");
-    sim.stack.patch(serviceConfig);
-    await converge(sim);
-  });
-
-  test("fails on the first node if the pending config changes only versions", async () => {
-    const sim = await withService("ext-nut");
-    sim.stack.kubernetesVersion = "v1.35.2";
-    expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
-  });
-
-  test("fails on the first node if the service is not an extension", async () => {
-    const sim = await withService("udevd");
-    sim.stack.patch(serviceConfig);
-    expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
-  });
-
-  test("fails after a config that does not start the service", async () => {
-    const sim = await withService("ext-nut");
-    sim.stack.patch("label");
-    expectFailed(await sim.up(), [
-      "halted",
-      { fact: "c1: its ext-nut", changed: { upgrade: ["c1", "c2", "c3"], config: ["c1"] } },
-    ]);
-  });
 });
 
 test("the plan warns if an unhealthy node gets its config before its upgrade", async () => {

@@ -16,14 +16,14 @@ import {
 } from "../support/helpers.ts";
 import { otherSchematic } from "../support/stack.ts";
 
-const drbd = { machine: { kernel: { modules: [{ name: "drbd" }] } } };
+const nbd = { machine: { kernel: { modules: [{ name: "nbd" }] } } };
 const mismatch = "filesystem type mismatch: xfs != ext4";
 
 describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   {
-    patch: drbd,
-    fault: { modules: { loaded: [], errors: { drbd: "module not found" } } },
-    cause: "module drbd has no effect: module not found",
+    patch: nbd,
+    fault: { modules: { loaded: [], errors: { nbd: "module not found" } } },
+    cause: "module nbd has no effect: module not found",
   },
   {
     patch: "volume",
@@ -54,7 +54,9 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   });
 
   test("does not halt an upgrade if the same run removes it from the config", async () => {
-    const sim = await breakingWhen(runsOtherSchematic);
+    const isDeclared = (each: Simulation) =>
+      /nbd|UserVolumeConfig/.test(each.machine("c1").active?.text ?? "");
+    const sim = await breakingWhen((each) => runsOtherSchematic(each) && isDeclared(each));
     sim.stack.schematicId = otherSchematic;
     sim.stack.revert(patch);
     await converge(sim);
@@ -126,11 +128,7 @@ describe("a node that has no GPU after its reboot", () => {
       withModule,
       (stack) => [stack.revert("sysctl"), stack.patch("needsReboot", "w1")],
     ],
-    [
-      "a module is replaced",
-      withModule,
-      (stack) => [stack.revert(nvidia), stack.patch(drbd, "w1")],
-    ],
+    ["a module is replaced", withModule, (stack) => [stack.revert(nvidia), stack.patch(nbd, "w1")]],
   ])("fails verification if %s", async (_, setup, edit) => {
     const sim = await losingGpu(setup);
     edit(sim.stack);

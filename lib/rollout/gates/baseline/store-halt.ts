@@ -12,6 +12,7 @@ import { type Baseline, hasUpgraded, suspectReleasesIn } from "../../model/basel
 import type { Context } from "../../model/context.ts";
 import { hostnamesOf, type NodeRef } from "../../model/declared.ts";
 import { attempt } from "../../model/wait.ts";
+import { describeUnfinishedBoots } from "../../observe/extensions.ts";
 import { anyApiServer, tryApi } from "../../observe/kubernetes.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
 import { StopError } from "../../stop/error.ts";
@@ -27,10 +28,12 @@ import { updateBaseline } from "./write.ts";
  *
  * Any stop can turn out to be a halt. For example, a workload that has failed on a changed node can
  * exhaust a disruption budget, and so block a drain before the next comparison with the baseline.
+ *
+ * @param scope.nodes - The nodes that the work waits for. In a new cluster, they are no peers yet.
  */
 export async function haltingOnDamage<T>(
   context: Context,
-  scope: RolloutScope,
+  scope: RolloutScope & { readonly nodes?: readonly NodeRef[] },
   work: () => Promise<T>,
 ): Promise<T> {
   try {
@@ -40,7 +43,7 @@ export async function haltingOnDamage<T>(
     const { peers } = scope;
     // After these stops, no node is still restarting, so the next run need not wait for any.
     if (["rolled-back", "halted"].includes(error.stop.code)) context.memo.write({});
-    const stop = await withDiagnosis(context, peers, error.stop);
+    const stop = await withDiagnosis(context, peers, error.stop, scope.nodes);
     const baseline = await attempt(anyApiServer(context).then(readBaseline));
     const hostnames = hostnamesOf(peers);
     // If the baseline cannot be read, the rollout may have changed any node, so all are suspects.
@@ -102,13 +105,27 @@ async function storeHalt(
   ]);
 }
 
-/** Adds to a stop what is known about its cause: the nodes that are absent, and etcd's faults. */
-const withDiagnosis = async (context: Context, peers: readonly NodeRef[], stop: Stop) =>
-  withEtcdDiagnosis(
-    context,
-    peers,
-    stop.waited ? await withAbsentNodes(context, peers, stop) : stop,
-  );
+/** Adds to a stop the nodes that are absent, etcd's faults, and the boots that have not ended. */
+async function withDiagnosis(
+  context: Context,
+  peers: readonly NodeRef[],
+  stop: Stop,
+  nodes = peers,
+): Promise<Stop> {
+  const diagnose = async () =>
+    withEtcdDiagnosis(
+      context,
+      peers,
+      stop.waited ? await withAbsentNodes(context, peers, stop) : stop,
+    );
+  const [diagnosed, boots] = await Promise.all([
+    diagnose(),
+    describeUnfinishedBoots(context, nodes),
+  ]);
+  return boots.length > 0
+    ? { ...diagnosed, facts: [...(diagnosed.facts ?? []), ...boots] }
+    : diagnosed;
+}
 
 /** Returns an error handler that adds the diagnosis to a stop, for work that cannot halt. */
 export const diagnosing =

@@ -318,7 +318,7 @@ test.each<[string, boolean, Partial<Baseline>, Remedy[]]>([
   ["follows a rollback", false, { rolledBack: [editOf("c1")] }, []],
   ["awaits no config", false, { changes: [change("upgrade")] }, []],
 ])("an upgraded node that %s is advised to get its config: %s", (_, expected, fields, remedies) => {
-  const baseline = { ...baselineWith({ ...change("upgrade"), awaitsConfig: true }), ...fields };
+  const baseline = { ...baselineWith({ ...change("upgrade"), precedesEdit: true }), ...fields };
   const advice = adviseAwaitedConfig(baseline, { code: "halted", remedies }, ["c1"]);
   expect(actionsOf(advice)).toEqual(expected ? ["repair"] : []);
 });

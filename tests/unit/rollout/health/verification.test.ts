@@ -109,7 +109,7 @@ test.each([
 test.each([
   ["ControllerHealthy", "k8s.ManifestApplyController", "Failing", passes],
   ["ControllerHealthy", "k8s.RenderConfigsStaticPodController", "Failing", fails],
-  ["ServiceRunning", "ext-ups", "Unconfigured", passes],
+  ["ServiceRunning", "ext-ups", "HoldsBoot", fails],
   ["ServiceRunning", "ext-ups", "Waiting", fails],
 ] as const)("with %s of %s at %s, a new node %s, and any other fails", (...row) => {
   const [type, part, reason, expected] = row;
