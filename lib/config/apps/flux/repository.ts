@@ -1,9 +1,11 @@
 /** The YAML files of the user's git repository, as they are written. */
 import { existsSync, globSync } from "node:fs";
-import { basename, dirname, join, matchesGlob, relative, resolve, sep } from "node:path";
+import { basename, dirname, join, relative, resolve, sep } from "node:path";
+import ignore from "ignore";
 import { attempt, UserError } from "../../../util/errors.ts";
 import { EncodingError, UnreadableError } from "../../../util/files.ts";
 import { findGitRoot, listFiles } from "../../../util/git.ts";
+import { memoize } from "../../../util/memoize.ts";
 import { readOptionalText, readText, resolveInRepository } from "../../../util/reader.ts";
 import {
   kindOf,
@@ -166,19 +168,20 @@ export class Repository {
    */
   #isIgnored(path: string): boolean {
     const matching = foldersBetween(this.gitRoot, dirname(path)).flatMap((folder) =>
-      (readOptionalText(this.projectRoot, join(folder, ".sourceignore")) ?? "")
-        .split("\n")
-        .map((line) => line.trim())
-        .filter((line) => /^[^#]/.test(line) && matchesPattern(relative(folder, path), line)),
+      this.#patternsIn(folder).filter(({ pattern }) => pattern.ignores(relative(folder, path))),
     );
-    return matching.at(-1)?.startsWith("!") === false;
+    return matching.at(-1)?.isNegated === false;
   }
-}
 
-function matchesPattern(file: string, line: string): boolean {
-  const name = line.replace(/^!|\/$/g, "");
-  const glob = name.includes("/") ? name.replace(/^\//, "") : `**/${name}`;
-  return matchesGlob(file, `${glob}/**`) || (!line.endsWith("/") && matchesGlob(file, glob));
+  /** Each line is matched alone, because for git a negation has no effect in an ignored folder. */
+  readonly #patternsIn = memoize((folder: string) =>
+    (readOptionalText(this.projectRoot, join(folder, ".sourceignore")) ?? "")
+      .split("\n")
+      .map((line) => ({
+        isNegated: line.startsWith("!"),
+        pattern: ignore({ ignorecase: false }).add(line.replace(/^!/, "")),
+      })),
+  );
 }
 
 function unlessUnreadable<T>(read: () => T[]): T[] {
