@@ -4,6 +4,8 @@
  * @see `DiskMatchExpression` and `celenv.DiskLocator` in Talos's pkg/machinery
  */
 import type { Disk } from "../clients/talos/api.ts";
+import { CelError, compileSelector } from "../util/cel.ts";
+import { attempt } from "../util/errors.ts";
 import { matchesWildcard } from "../util/strings.ts";
 import { isMapping } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
@@ -40,7 +42,8 @@ type Matcher = (disk: Disk) => boolean | undefined;
 
 async function matcherOf(selector: DiskSelector, systemDisk?: string): Promise<Matcher> {
   if (typeof selector !== "string") return (disk) => matchesLegacy(selector, disk);
-  if (!selector.startsWith("/")) return celMatcher(selector, systemDisk);
+  // An expression may begin with a comment.
+  if (!/^\/(?!\/)/.test(selector)) return celMatcher(selector, systemDisk);
   return ({ dev_path, symlinks = [] }) => [dev_path, ...symlinks].includes(selector);
 }
 
@@ -52,31 +55,23 @@ const emptyDisk = {
 
 const prefixes = ["k", "M", "G", "T", "P", "E"];
 
+const units = Object.fromEntries(
+  prefixes.flatMap((prefix, index) => [
+    [`${prefix}B`, 1000n ** BigInt(index + 1)],
+    [`${prefix.toUpperCase()}iB`, 1024n ** BigInt(index + 1)],
+  ]),
+);
+
 async function celMatcher(expression: string, systemDisk?: string): Promise<Matcher> {
-  const { Environment } = await import("@marcbachmann/cel-js");
-  const environment = new Environment({ unlistedVariablesAreDyn: true }).registerFunction(
-    "glob(string, string): bool",
-    matchesWildcard,
-  );
-  const uint = (value: number | bigint) => environment.evaluate(`${value}u`);
-  const units = prefixes.flatMap((prefix, index) => [
-    [`${prefix}B`, uint(1000n ** BigInt(index + 1))],
-    [`${prefix.toUpperCase()}iB`, uint(1024n ** BigInt(index + 1))],
-  ]);
+  const matches = await compileSelector(expression, {
+    "glob(string, string): bool": matchesWildcard,
+  });
   return (found) => {
-    const fields = Object.entries({ ...emptyDisk, ...found }).map(([key, value]) => [
-      key,
-      typeof value === "number" ? uint(value) : value,
-    ]);
-    const disk = Object.fromEntries(fields);
-    try {
-      const isSystemDisk = found.dev_path === systemDisk;
-      const variables = { ...Object.fromEntries(units), disk, system_disk: isSystemDisk };
-      return environment.evaluate(expression, variables) === true;
-    } catch {
-      // Talos has validated the expression, so it uses something that only Talos knows.
-      return undefined;
-    }
+    const disk = { ...emptyDisk, size: 0, io_size: 0, sector_size: 0, ...found };
+    const isSystemDisk = found.dev_path === systemDisk;
+    const result = attempt(() => matches({ ...units, disk, system_disk: isSystemDisk }));
+    // Talos has validated the expression, so it fails there too, or uses what only Talos knows.
+    return result instanceof CelError ? undefined : result === true;
   };
 }
 
@@ -112,7 +107,7 @@ function matchesSize(condition: string, size: number): boolean | undefined {
 
 /** Parses a size such as `500GB` or `2 TiB`. Undefined for any other text, such as `50%`. */
 export function bytesOf(size: string): number | undefined {
-  const match = /^([\d.]+)\s*(?:([kmgtpe])(i?))?b?$/i.exec(size.trim());
+  const match = /^([\d.]+)\s*(?:([kmgtpe])(i?))?b?$/i.exec(size.replaceAll(",", "").trim());
   if (!match) return undefined;
   const [, amount, prefix = "", binary] = match;
   const power = prefixes.findIndex((each) => each.toLowerCase() === prefix.toLowerCase()) + 1;

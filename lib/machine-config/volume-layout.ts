@@ -10,7 +10,7 @@ import { valueAt } from "../util/values.ts";
 import { bytesOf } from "./install-disk.ts";
 import { pathOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
-import { type Documents, readAll, readByDocument } from "./read.ts";
+import { type Documents, readAll, readByDocument, readSetting } from "./read.ts";
 import type { SettingName } from "./settings.ts";
 import { encryptionsIn, volumeIdOf } from "./volumes.ts";
 
@@ -28,7 +28,7 @@ export interface WantedVolume {
   readonly filesystem: string | undefined;
   readonly isEncrypted: boolean;
   readonly minBytes: number;
-  /** As it is written, such as `30GiB`, `50%` or `-10GiB`. */
+  /** As Talos understands it for this kind of volume, such as `30GiB`, `50%` or `-10GiB`. */
   readonly maxSize: string | undefined;
   readonly grows: boolean;
 }
@@ -46,16 +46,16 @@ export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[]
   const documents = documentsIn(config);
   const kind = pathOf("systemVolumes", "document");
   const documentIds = ["STATE", "EPHEMERAL", ...directories].map((id) => `${kind} ${id}`);
-  // Talos creates IMAGECACHE only on request.
-  const provisioned = [...readByDocument(documents, "volumeProvisioning")]
-    .filter(([documentId, provisioning]) => provisioning || !isSystemVolume(volumeIdOf(documentId)))
-    .map(([documentId]) => documentId);
-  const maxBytesOf = ({ maxSize = "" }: WantedVolume) => bytesOf(maxSize) || Number.MAX_VALUE;
-  const sorted = [...new Set([...documentIds, ...provisioned])]
+  const declared = [...readByDocument(documents, "volumeProvisioning").keys()].filter(
+    (documentId) => volumeIdOf(documentId) !== "IMAGECACHE" || usesImageCache(documents),
+  );
+  const maxBytesOf = (volume: WantedVolume) => sizeLimitOf(volume).bytes || Number.MAX_VALUE;
+  const sorted = [...new Set([...documentIds, ...declared])]
     .map((documentId) => volumeOf(documents, documentId))
+    .concat(legacyVolumesIn(documents))
     .sort(
       (a, b) =>
-        Number(isSystemVolume(b.id)) - Number(isSystemVolume(a.id)) ||
+        waveOf(a) - waveOf(b) ||
         Number(a.grows) - Number(b.grows) ||
         maxBytesOf(a) - maxBytesOf(b) ||
         (a.id < b.id ? -1 : 1),
@@ -63,8 +63,23 @@ export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[]
   const arrays = [...readByDocument(documents, "arrayMembers")].map(
     ([id, match]): WantedVolume => ({ ...plain, id, type: "array", selector: String(match) }),
   );
-  return [...sorted, ...legacyVolumesIn(documents), ...arrays];
+  return [...sorted, ...arrays];
 });
+
+/** Talos's own volumes come first, and last those of `machine.disks`, by their numbers. */
+const waveOf = ({ id, partitionNumber = 0 }: WantedVolume) =>
+  isSystemVolume(id) ? -1 : partitionNumber;
+
+const usesImageCache = (documents: Documents) =>
+  valueAt(readSetting(documents, "imageCache"), "localEnabled") === true ||
+  readAll(documents, "imageSources").some((each) => valueAt(each, "local", "enabled") === true);
+
+/** Parses a volume's `maxSize`. At most one of `bytes` and `percent` is not zero. */
+export function sizeLimitOf({ maxSize = "" }: WantedVolume) {
+  const amount = maxSize.replace(/^-/, "");
+  const percent = amount.endsWith("%") ? Math.floor(Number.parseFloat(amount)) : 0;
+  return { bytes: bytesOf(amount) ?? 0, percent, isNegative: amount !== maxSize };
+}
 
 const plain = {
   type: "partition",
@@ -82,21 +97,37 @@ function defaultFilesystemOf(id: string): string | undefined {
   return id === "IMAGECACHE" ? "ext4" : "xfs";
 }
 
+/** Returns a volume's sizes, with Talos's defaults. */
+function sizesOf(id: string, provisioning: unknown): Pick<WantedVolume, "minBytes" | "maxSize"> {
+  const minBytes = bytesOf(String(valueAt(provisioning, "minSize")));
+  const maxSize = valueAt(provisioning, "maxSize")?.toString();
+  if (id === "STATE") return { minBytes: 100 * mebibyte, maxSize: "100MiB" };
+  // Talos ignores the sign for IMAGECACHE and for a raw volume, and a percentage for IMAGECACHE.
+  const unsigned = maxSize?.replace(/^-/, "");
+  if (id === "IMAGECACHE") {
+    const limit = unsigned?.endsWith("%") ? undefined : (unsigned ?? "1GiB");
+    return { minBytes: minBytes ?? 500 * mebibyte, maxSize: limit };
+  }
+  if (isSystemVolume(id)) return { minBytes: minBytes ?? 2048 * mebibyte, maxSize };
+  return {
+    minBytes: minBytes || 100 * mebibyte,
+    maxSize: id.startsWith("r-") ? unsigned : maxSize,
+  };
+}
+
 function volumeOf(documents: Documents, documentId: string): WantedVolume {
   const id = volumeIdOf(documentId);
   const read = (name: SettingName) => readByDocument(documents, name).get(documentId);
   const provisioning = read("volumeProvisioning");
   const isDirectory = directories.includes(id) && Object.keys(provisioning ?? {}).length === 0;
   const type = read("dataVolumeType") ?? (isDirectory ? "directory" : "partition");
-  const defaultBytes = (isSystemVolume(id) && id !== "STATE" ? 2048 : 100) * mebibyte;
   return {
     id,
     type: type as WantedVolume["type"],
     selector: String(valueAt(provisioning, "diskSelector", "match") ?? systemDisk).trim(),
     filesystem: read("dataVolumeFilesystem")?.toString() ?? defaultFilesystemOf(id),
     isEncrypted: encryptionsIn(documents).has(id),
-    minBytes: bytesOf(String(valueAt(provisioning, "minSize"))) || defaultBytes,
-    maxSize: id === "STATE" ? "100MiB" : valueAt(provisioning, "maxSize")?.toString(),
+    ...sizesOf(id, provisioning),
     grows: Boolean(valueAt(provisioning, "grow") ?? (id === "EPHEMERAL" || type === "disk")),
   };
 }

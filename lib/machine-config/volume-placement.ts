@@ -8,8 +8,9 @@
 import type { Disk, DiskContent } from "../clients/talos/api.ts";
 import type { VolumeStatus } from "../clients/talos/diagnostics.ts";
 import { isAttached, unrecognizedOn } from "./disk-contents.ts";
-import { bytesOf, selectDisks } from "./install-disk.ts";
-import { canGrow, growthLimitOf } from "./volume-growth.ts";
+import { DiskModel } from "./disk-model.ts";
+import { selectDisks } from "./install-disk.ts";
+import { growthLimitOf, minGrowthBytes } from "./volume-growth.ts";
 import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
 
 /** A machine's disks, what is on them, and which volumes Talos has set up. */
@@ -33,12 +34,17 @@ export interface Target {
 type Outcome =
   /** `kept` is the volume that the node uses now. `found` exists, but is not in use. */
   | { readonly type: "kept" | "found" }
-  /** Talos formats one of the targets. There are none if the machine's disks are unknown. */
+  /**
+   * Talos formats the first target, or another one if the disks appear in another order. There are
+   * none if the machine's disks are unknown.
+   */
   | { readonly type: "new"; readonly targets: readonly Target[] }
   /** The selector cannot be evaluated, so every disk that Talos could use is a target. */
   | { readonly type: "unknown"; readonly targets: readonly Target[] }
   /** Talos neither finds nor creates the volume. `matches` are the disks that it selects. */
   | { readonly type: "fails"; readonly reason: FailureReason; readonly matches: readonly Disk[] }
+  /** Talos creates no further partition while an earlier volume fails. */
+  | { readonly type: "fails"; readonly reason: "earlier volume"; readonly earlier: string }
   /** The volume, or the place that it selects, has another value than the config. */
   | {
       readonly type: "conflict";
@@ -89,8 +95,7 @@ export async function placeVolumes(
   systemDisk: string | undefined,
   formerDisks: Readonly<Record<string, string>> = {},
 ): Promise<Placement[]> {
-  // The gaps that are left on each disk on which an earlier volume is created.
-  const gapsLeft = new Map<Disk, number[]>();
+  const modelOf = modelsOf(storage);
   const placements: Placement[] = [];
   for (const volume of wantedVolumesIn(config)) {
     const status = storage.statuses[volume.id];
@@ -103,18 +108,32 @@ export async function placeVolumes(
     const inUse = storage.contents.find(({ device }) => isReady && device === status.device);
     const isInUse = inUse !== undefined || (isReady && status.type === "directory");
     const formerDisk = formerDisks[volume.id];
-    const search = { ...storage, volume, status, inUse, matches, formerDisk };
-    const outcome = find(search) ?? create(search, gapsLeft);
-    placements.push({ volume, status, isInUse, grows: canGrow(volume, inUse, storage), outcome });
+    const search = { ...storage, volume, status, inUse, matches, formerDisk, modelOf };
+    const outcome = find(search) ?? create(search, placements.find(holdsUpOthers));
+    const models = storage.disks.map(modelOf);
+    const grows = !!inUse && models.some((model) => model.growthOf(volume) > minGrowthBytes);
+    // A volume that is ready keeps its size until the next boot, which an edit precedes.
+    if (outcome.type === "found") for (const model of models) model.grow(volume);
+    placements.push({ volume, status, isInUse, grows, outcome });
   }
   return placements;
 }
 
+function modelsOf({ disks, contents }: Storage): Search["modelOf"] {
+  const models = new Map(disks.map((disk) => [disk, new DiskModel(disk, contents)]));
+  return (disk) => models.get(disk) ?? new DiskModel(disk, contents);
+}
+
+/** Whether Talos certainly fails to set up a volume. One that is ready stays so until a boot. */
+const holdsUpOthers = ({ status, outcome }: Placement) =>
+  status?.phase !== "ready" &&
+  (outcome.type === "fails" || (outcome.type === "conflict" && outcome.in === "filesystem"));
+
 /** Lists what a boot would write to if a volume's selector matched only this disk. */
 export function targetsOn(disk: Disk, volume: WantedVolume, storage: Storage): readonly Target[] {
   const unused = { status: undefined, inUse: undefined, formerDisk: undefined };
-  const search = { ...storage, ...unused, volume, matches: [disk] };
-  const outcome = find(search) ?? create(search, new Map());
+  const search = { ...storage, ...unused, volume, matches: [disk], modelOf: modelsOf(storage) };
+  const outcome = find(search) ?? create(search);
   return "targets" in outcome ? outcome.targets : [];
 }
 
@@ -138,6 +157,8 @@ interface Search extends Storage {
   /** The disks that the volume's selector matches. Undefined if that is unknown. */
   readonly matches: readonly Disk[] | undefined;
   readonly formerDisk: string | undefined;
+  /** A disk as the earlier volumes have left it. */
+  readonly modelOf: (disk: Disk) => DiskModel;
 }
 
 /** Looks for a volume as a boot does. Undefined if Talos would go on to create a partition. */
@@ -182,7 +203,7 @@ const findBadLocator = ({ type, selector }: WantedVolume): Outcome | undefined =
 
 /** A whole disk has no label, so Talos finds it by its selector at each boot. */
 function findWholeDisk(search: Search): Outcome {
-  const { contents, inUse, formerDisk } = search;
+  const { volume, inUse, formerDisk } = search;
   const blankDisks = search.disks.filter((disk) => !disk.readonly && !formatOf(search, disk));
   if (!search.matches)
     return { type: "unknown", targets: blankDisks.map((disk) => asTarget(search, disk)) };
@@ -197,10 +218,14 @@ function findWholeDisk(search: Search): Outcome {
   const returns = formerDisk !== undefined && formerDisk === diskIdentityOf(search, path);
   if (inUse && inUse.device !== path && !returns)
     return { type: "conflict", in: "disk", is: inUse.device, wanted: path };
-  const content = contents.find(({ device }) => device === path);
-  return content && (content.format || content === inUse)
-    ? judgeContent(search, content)
-    : { type: "new", targets: [asTarget(search, disk)] };
+  if (inUse?.device === path) return judgeContent(search, inUse);
+  const model = search.modelOf(disk);
+  if (model.format === "gpt" && !formatOf(search, disk))
+    return judgeContent(search, { device: path, format: "another volume's new partition" });
+  if (model.format) return judgeContent(search, { device: path, format: model.format });
+  if (disk.readonly) return { type: "fails", reason: "no room", matches };
+  model.format = volume.isEncrypted ? "luks" : (volume.filesystem ?? "");
+  return { type: "new", targets: [asTarget(search, disk)] };
 }
 
 /** Whether a disk appears only after a boot has looked for the volume on `device`. */
@@ -238,44 +263,27 @@ function findConflict(
     : undefined;
 }
 
-/** Finds the disks that have room for a new partition, and takes its space from the first. */
-function create(search: Search, gapsLeft: Map<Disk, number[]>): Outcome {
-  const { volume } = search;
+/**
+ * Finds the disks that have room for a new partition, and takes its space from the first.
+ *
+ * @param failed - An earlier volume that Talos cannot set up.
+ */
+function create(search: Search, failed?: Placement): Outcome {
+  const { volume, modelOf } = search;
   const matches = (search.matches ?? search.disks).filter(({ readonly }) => !readonly);
-  const gapsOn = (disk: Disk) => gapsLeft.get(disk) ?? findGaps(search, disk);
-  const usable = matches.filter((disk) => (gapsOn(disk)[0] ?? -1) >= volume.minBytes);
-  const targets = usable.map((disk) => asTarget(search, disk));
+  const usable = matches.filter((disk) => modelOf(disk).accepts(volume));
+  const targets = usable.map((disk) => {
+    const target = asTarget(search, disk);
+    return { ...target, overwrites: [...target.overwrites, ...modelOf(disk).overlappedBy(volume)] };
+  });
   if (!search.matches) return { type: "unknown", targets };
   const [first] = usable;
   if (!first) return { type: "fails", reason: matches.length > 0 ? "no room" : "no disk", matches };
-
-  const [largest = 0, ...others] = gapsOn(first);
-  const gaps = [largest - sizeIn(largest, volume.maxSize), ...others];
-  gapsLeft.set(first, largestFirst(gaps));
-  return { type: "new", targets };
-}
-
-/** Leaves out the slivers that alignment leaves between partitions. */
-const largestFirst = (gaps: number[]) => gaps.filter((gap) => gap > 2 ** 21).sort((a, b) => b - a);
-
-/** Lists a disk's free ranges in bytes, the largest first. Talos only adds partitions to a GPT. */
-function findGaps(storage: Storage, disk: Disk): number[] {
-  const size = disk.size ?? 0;
-  const format = formatOf(storage, disk);
-  if (format !== "gpt") return format ? [] : [size];
-  const used = storage.contents
-    .filter(({ parent }) => parent === disk.dev_path)
-    .map(({ offset = 0, bytes = 0 }) => ({ start: offset, end: offset + bytes }))
-    .sort((a, b) => a.start - b.start);
-  const starts = [...used.map(({ start }) => start), size];
-  return largestFirst(starts.map((start, index) => start - (used[index - 1]?.end ?? 0)));
-}
-
-/** Returns how many of the available bytes a partition takes. See Talos's `ResolveMaxSize`. */
-function sizeIn(available: number, maxSize = "100%"): number {
-  const text = maxSize.replace(/^-/, "");
-  const bytes = text.endsWith("%") ? (available * Number.parseInt(text, 10)) / 100 : bytesOf(text);
-  return Math.min(available, text === maxSize ? bytes || available : available - (bytes ?? 0));
+  if (failed) return { type: "fails", reason: "earlier volume", earlier: failed.volume.id };
+  const isAdded = modelOf(first).add(volume);
+  return isAdded
+    ? { type: "new", targets }
+    : { type: "fails", reason: "no room", matches: [first] };
 }
 
 const formatOf = ({ contents }: Storage, { dev_path }: Disk) =>

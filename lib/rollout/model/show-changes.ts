@@ -7,7 +7,7 @@
 import { withoutExcerpts } from "../../clients/talos/errors.ts";
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { fileField } from "../../config/secrets/references.ts";
-import type { RepositoryTexts } from "../../config/secrets/repository-texts.ts";
+import { hasWordsFrom, type RepositoryTexts } from "../../config/secrets/repository-texts.ts";
 import { findSecretLines } from "../../config/secrets/secret-lines.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { changesAcrossForms } from "../../machine-config/form-changes.ts";
@@ -52,13 +52,13 @@ export interface Origins<Texts = Literals> {
   readonly before?: Texts;
   /** What they spell out now. Absent if the node uses a patch that git ignores. */
   readonly after?: Texts;
-  /** Only a caller that prints no value may leave it out. */
+  /** Without it, no text counts as committed. */
   readonly repository?: RepositoryTexts;
   /** Set without Pulumi's state. Any old text may then be the value of a former reference. */
   readonly lacksRecord?: boolean;
 }
 
-const unchecked: RepositoryTexts = { isCommitted: () => true, isInWorkingTree: () => true };
+const emptyRepository = { isCommitted: hasWordsFrom(), isInWorkingTree: hasWordsFrom() };
 
 /** Describes an edit for a plan: first the settings that change their form, and then the values. */
 export function showEdit(active: string, target: string, origins: Origins = {}): ShownChange[] {
@@ -91,7 +91,7 @@ export function showChanges(
   changes: readonly SettingChange[],
   origins: Origins<KnownTexts> = {},
 ): ShownChange[] {
-  const { before = new Map(), after = new Map(), repository = unchecked } = origins;
+  const { before = new Map(), after = new Map(), repository = emptyRepository } = origins;
   // A literal is in the working tree, however talosctl has spelled it.
   const isInWorkingTree = (text: string) => after.size > 0 || repository.isInWorkingTree(text);
   const lacksRecord = origins.lacksRecord ?? false;
@@ -257,7 +257,7 @@ export function showValueChanges(
   changes: readonly Difference[],
   secrets: readonly string[],
   wasDeclared: boolean,
-  repository: RepositoryTexts = unchecked,
+  repository: RepositoryTexts = emptyRepository,
 ): ShownChange[] {
   const isInSecret = (text: string) =>
     secrets.some((secret) =>

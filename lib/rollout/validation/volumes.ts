@@ -60,13 +60,18 @@ export const creatablePlacementsOn = (node: NodeSpec, machine: ConfiguredNode) =
 
 /** Refuses each of these volumes that Talos could not set up as it is declared. */
 export function checkPlacements(node: NodeSpec, placements: readonly Placement[]): Finding[] {
+  const followsAnother = ({ outcome }: Placement) =>
+    "earlier" in outcome && placements.some(({ volume }) => volume.id === outcome.earlier);
   return placements.flatMap((placement) => {
     const problem = describeProblem(node, placement);
-    if (!problem) return [];
+    if (!problem || followsAnother(placement)) return [];
     if (placement.outcome.type === "conflict") return refuseConflict(placement, problem);
-    const fix = edit(
-      `Correct the volume's selector or size, or provide a blank disk. See ${runbook.disks}.`,
-    );
+    const { outcome } = placement;
+    const action =
+      "earlier" in outcome
+        ? `Correct or remove the volume ${outcome.earlier}`
+        : "Correct the volume's selector or size, or provide a blank disk";
+    const fix = edit(`${action}. See ${runbook.disks}.`);
     return refusal("volume-disk", problem, fix);
   });
 }
@@ -93,6 +98,8 @@ function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string
     }[outcome.in];
   }
   if (outcome.type !== "fails") return undefined;
+  if (outcome.reason === "earlier volume")
+    return `${name} would wait for the volume ${outcome.earlier}, which Talos cannot set up`;
   const disks = outcome.matches.map(describeDevice).join(", ");
   const isCrowdedOut = findCrowdedOut(node.machineConfig).includes(volume);
   return {

@@ -11,6 +11,7 @@ import { digestInputs } from "../../../lib/operations/binding.ts";
 import { formatChange } from "../../../lib/rollout/format/change.ts";
 import { showEdit } from "../../../lib/rollout/model/show-changes.ts";
 import { resetFilter } from "../../../lib/util/redact.ts";
+import { committed } from "../../support/committed.ts";
 import { useFakeSops } from "../../support/fake-secret-stores.ts";
 import { defaultSettings, git, project } from "../../support/project.ts";
 import { encrypted } from "../../unit/config/secrets/bundle.fixtures.ts";
@@ -42,7 +43,10 @@ async function showAll(root: string, hostname: string, settings = {}): Promise<s
   const { secretConfigs, literals } = await open(root, settings);
   const [config = "", own] = [secretConfigs.get(hostname), literals?.get(hostname)];
   resetFilter();
-  return [...showEdit("", config, { after: own }), ...showEdit(config, "", { before: own })]
+  return [
+    ...showEdit("", config, { ...committed, after: own }),
+    ...showEdit(config, "", { ...committed, before: own }),
+  ]
     .flatMap((change) => formatChange(change))
     .join("\n");
 }
@@ -122,7 +126,9 @@ test("a plan shows Talos's defaults and committed texts, and nothing of an ignor
   expect(added).toContain("committed-value");
   expect(added).not.toContain("ignored-value");
   const before = literals?.get("c1");
-  expect(showEdit(c1, "", { before, repository: texts })).toEqual(showEdit(c1, "", { before }));
+  expect(showEdit(c1, "", { before, repository: texts })).toEqual(
+    showEdit(c1, "", { ...committed, before }),
+  );
 });
 
 test("a project outside a repository has no literals, but fits the same saved plan", async () => {

@@ -18,6 +18,7 @@ import { changesBetween } from "../../../lib/machine-config/parse.ts";
 import { prevents } from "../../../lib/rollout/model/finding.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { checkKubePrism } from "../../../lib/rollout/validation/lost-access.ts";
+import { committed } from "../../support/committed.ts";
 import { runTool } from "../../support/programs.ts";
 import { defaultSettings } from "../../support/project.ts";
 import { generateWithTalosctl, parseConfig } from "../../support/talosctl.ts";
@@ -89,7 +90,7 @@ describe.each(["v1.13", "v1.14"])(
 
     test("shows none of its keys and tokens in a plan", () => {
       const shown = JSON.stringify(
-        showChanges([...changesBetween("", active), ...changesBetween(active, "")]),
+        showChanges([...changesBetween("", active), ...changesBetween(active, "")], committed),
       );
       for (const [path, secret] of bundleValues(bundle))
         expect(shown.includes(secret), path).toBe(false);

@@ -12,6 +12,7 @@ import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machin
 import type { Form } from "../../../lib/machine-config/settings/row.ts";
 import { formatChange } from "../../../lib/rollout/format/change.ts";
 import { showEdit } from "../../../lib/rollout/model/show-changes.ts";
+import { committed } from "../../support/committed.ts";
 import { defaultSettings } from "../../support/project.ts";
 import { extraMounts, kubeletDocument, render } from "../../unit/machine-config/forms.fixtures.ts";
 
@@ -67,7 +68,7 @@ test.each<[key: string, value: unknown, lines: string[]]>([
 ])("the plan for %s on a new cluster shows only what differs", async (key, value, lines) => {
   const stack = { talosContract: "v1.14" };
   const edited = await render(stack, stringify(documentWith(key, value)));
-  const [first, ...others] = showEdit(await render(stack), edited);
+  const [first, ...others] = showEdit(await render(stack), edited, committed);
   expect(first).toHaveProperty("newForm");
   expect(others.flatMap((change) => formatChange(change))).toEqual(lines);
 });

@@ -563,7 +563,7 @@ describe("a failed volume", () => {
     w1.disks.remove("sdc");
     cutPower(sim);
     declare(sim, partition, userVolume("more", on(byName("sdd"))));
-    const run = await sim.up();
+    const run = await sim.up({ allow: ["check/volume-disk/w1"] });
     expectFailed(run, ["rolled-back", "it waits for the volume u-data"]);
     expect(run.seconds).toBeLessThan(120);
   });

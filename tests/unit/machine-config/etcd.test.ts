@@ -21,6 +21,7 @@ import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
 import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
+import { committed } from "../../support/committed.ts";
 
 const talos = "v1.15.0";
 const pem = (label: string, body: string) =>
@@ -105,7 +106,7 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
 
     test("a preview shows neither key", () => {
       const shown = JSON.stringify(
-        showChanges(changesBetween(active, config(to, { ca: "theirs" }))),
+        showChanges(changesBetween(active, config(to, { ca: "theirs" })), committed),
       );
       expect(shown).not.toContain("key-of-");
       for (const ca of ["ours", "theirs"]) expect(shown).not.toContain(base64(keyOf(ca)));

@@ -4,11 +4,12 @@ import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { formatChange } from "../../../lib/rollout/format/change.ts";
 import { showEdit } from "../../../lib/rollout/model/show-changes.ts";
+import { committed } from "../../support/committed.ts";
 
 const yaml = (documents: object[]) => documents.map((each) => stringify(each)).join("---\n");
 const document = (kind: string, fields: object) => ({ apiVersion: "v1alpha1", kind, ...fields });
 const linesOf = (before: object[], after: object[]) =>
-  showEdit(yaml(before), yaml(after)).flatMap((change) => formatChange(change));
+  showEdit(yaml(before), yaml(after), committed).flatMap((change) => formatChange(change));
 
 const empty = { version: "v1alpha1" };
 const legacy = (cluster: object) => ({ ...empty, cluster });

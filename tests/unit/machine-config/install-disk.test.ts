@@ -33,7 +33,8 @@ test.each<[DiskSelector, string | undefined]>([
   [{ size: "64GB" }, "mmcblk0"],
   [{ serial: "WD-*", type: "hdd" }, "sda"],
   [{ model: "Samsung" }, ""],
-  [{ size: "1,000 GB" }, undefined],
+  [{ size: "1,000 GB" }, ""],
+  [{ size: "large" }, undefined],
 ])("%j selects %j", async (selector, expected) => {
   const selected = await selectDisks(selector, disks);
   expect(selected?.map(({ dev_path }) => dev_path.slice("/dev/".length)).join(" ")).toBe(expected);

@@ -9,6 +9,7 @@ import { formatFinding } from "../../../lib/rollout/format/plan.ts";
 import { formatReleases } from "../../../lib/rollout/format/releases.ts";
 import { withSeverity } from "../../../lib/rollout/model/finding.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
+import { committed } from "../../support/committed.ts";
 import {
   byFlux,
   byInstallStep,
@@ -73,6 +74,7 @@ async function planFor(
     ...allowing(),
     hasEarlierWork: false,
     mayReadCluster: true,
+    ...committed,
     ...options,
   });
   return {

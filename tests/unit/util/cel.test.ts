@@ -31,6 +31,7 @@ test.each([
   "cel.bind(phase, status.phase, phase != '')",
   "'type' in status.conditions[0]",
   "status.phase.lowerAscii().matches('healthy')",
+  "status.phase.matches('(?i)^h[[:alpha:]]+$') && 'matches('.size() == 8",
 ])("%s is true", async (expression) => {
   const status = { phase: "Healthy", error: null, conditions: [{ type: "Ready" }] };
   expect((await compilePredicate(expression, ["status"]))({ status })).toBe(true);

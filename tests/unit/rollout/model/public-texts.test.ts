@@ -53,6 +53,13 @@ describe.each([
   });
 });
 
+test("a caller that knows no repository shows no text", () => {
+  const changes = changedValues({ note: "first" }, { note: "second" });
+  const configs = ["first", "second"].map((note) => `machine: { nodeLabels: { note: ${note} } }`);
+  const shown = [showValueChanges(changes, [], true), showEdit(configs[0] ?? "", configs[1] ?? "")];
+  expect(JSON.stringify(shown)).not.toMatch(/first|second/);
+});
+
 test("a job's log has no name, private address or large number that git lacks", () => {
   const machine = {
     registries: { mirrors: { "home.example": { endpoints: ["192.168.7.7"] } } },

@@ -6,6 +6,7 @@ import { formatChange } from "../../../../lib/rollout/format/change.ts";
 import { showEdit } from "../../../../lib/rollout/model/show-changes.ts";
 import { filterText, registerSecrets } from "../../../../lib/util/redact.ts";
 import { readFixture } from "../../../formats/formats.ts";
+import { committed } from "../../../support/committed.ts";
 
 /** A config's `machine` section. `«…»` marks a reference's value that the filter does not know. */
 type Machine = object;
@@ -17,6 +18,7 @@ const literalsIn = (machine: Machine) =>
 /** @param running - What the node has, if that is not what the last run has declared. */
 const changesOf = (before: Machine, after: Machine, running = before) =>
   showEdit(configOf(running), configOf(after), {
+    ...committed,
     before: literalsIn(before),
     after: literalsIn(after),
   });

@@ -9,6 +9,7 @@ import { hideQuotedValues, showChanges } from "../../../../lib/rollout/model/sho
 import { plan as planFrom } from "../../../../lib/rollout/plan/plan.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { Simulation } from "../../../simulation/simulation.ts";
+import { committed } from "../../../support/committed.ts";
 import { planWith, sourcesOf, upgrade } from "./plans.ts";
 
 describe("a plan", () => {
@@ -144,7 +145,7 @@ describe("a change", () => {
   registerSecrets(["from-vault"]);
   /** Formats a change for a stack whose only known secret is "from-vault". */
   const show = (path: string, before: unknown, after: unknown) =>
-    showChanges([{ path: path.split("."), before, after }])
+    showChanges([{ path: path.split("."), before, after }], committed)
       .flatMap((change) => formatChange(change))
       .join("\n");
 
@@ -180,7 +181,7 @@ describe("a change", () => {
   ])("names a document that only exists %s in its heading: %s %j", (side, name, fields, lines) => {
     const document = { apiVersion: "v1alpha1", kind: "LinkConfig", name, ...fields };
     const change = { path: ["LinkConfig"], name, before: undefined, after: undefined };
-    const shown = showChanges([{ ...change, [side]: document }]);
+    const shown = showChanges([{ ...change, [side]: document }], committed);
     expect(shown.flatMap((each) => formatChange(each))).toEqual(lines);
   });
 
