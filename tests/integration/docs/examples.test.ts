@@ -101,8 +101,24 @@ test("the files of the guide to mixed hardware make one stack, without warnings"
     nodes: [...base.nodes, ...parse(entries)],
   });
   expect(warnings).toEqual([]);
-  for (const text of ["nvidia_uvm", "UserVolumeConfig"]) {
-    expect(configs.get("tower")).toContain(text);
-    expect(configs.get("pi")).not.toContain(text);
-  }
+  expect(configs.get("tower")).toContain("UserVolumeConfig");
+  expect(configs.get("pi")).not.toContain("UserVolumeConfig");
+});
+
+test("the files of the guide to GPUs give only one node its modules, without warnings", async () => {
+  const texts = examples
+    .filter(({ location }) => location.includes("extensions.md"))
+    .map(({ text }) => text);
+  const files = texts.flatMap((text) =>
+    text.startsWith("# ") ? [[/^# (.*)/.exec(text)?.[1], text]] : [],
+  );
+  const { warnings, configs } = await readStack(project(Object.fromEntries(files)), stackFile, {
+    ...base,
+    patches: "stacks/home/patches",
+    nodes: [...base.nodes, ...parse(texts.find((text) => text.startsWith("- hostname")) ?? "")],
+  });
+  expect(warnings).toEqual([]);
+  expect([...configs.keys()].filter((name) => configs.get(name)?.includes("nvidia_uvm"))).toEqual([
+    "tower",
+  ]);
 });
