@@ -38,7 +38,11 @@ Before phoebe reboots a node, it waits for those of these checks that apply. If 
 const probes = `## Probes
 
 A probe that worked before the rollout has to work after each change that may affect a service. One
-that already failed is skipped, and the run says so. No probes follow a worker's reboot in a restore.
+that already failed runs again after the change, and the run warns if it still fails. No probes
+follow a worker's reboot in a restore.
+
+A change spreads only after a node that has it has passed \`pod-start\`, \`pod-network\` and
+\`cluster-dns\`. Otherwise [the run stops](../guides/troubleshoot.md#a-change-cannot-be-tested).
 
 The test pods use the images \`registry.k8s.io/pause\` and
 \`registry.k8s.io/e2e-test-images/busybox:1.37.0-1\`, so a registry mirror needs both.

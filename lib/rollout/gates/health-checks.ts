@@ -6,7 +6,7 @@ import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import { orUnknown, waitFor } from "../model/wait.ts";
-import { readHealthChecks } from "../observe/health-checks.ts";
+import { findNewlyFailingChecks, readHealthChecks } from "../observe/health-checks.ts";
 import { anyApiServer, listNodes, tryApi } from "../observe/kubernetes.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import { uncordonRemedies } from "./storage.ts";
@@ -31,6 +31,27 @@ export async function waitForHealthChecks(context: ReadContext, node: NodeRef): 
     nodes: [node],
     explain: findCordons,
     remedies: () => uncordon,
+  });
+}
+
+/**
+ * Waits until the health checks that passed before a rollout pass again. They get their timeout,
+ * because a check such as "no backup is running" also fails in a healthy cluster.
+ *
+ * @param passed - The digests of those checks.
+ * @throws {TimeoutError} Names the checks and the objects that fail.
+ */
+export async function waitForEarlierChecks(
+  context: ReadContext,
+  passed: readonly string[] = [],
+): Promise<void> {
+  const { healthChecks = [] } = context.cluster;
+  if (passed.length === 0 || healthChecks.length === 0) return;
+  const check = async () =>
+    retryUnlessMet(await findNewlyFailingChecks(await anyApiServer(context), healthChecks, passed));
+  await waitFor(context, "your health checks that passed before this rollout", check, {
+    timeoutSeconds: timeoutSecondsOf(healthChecks),
+    code: "health-check-fails",
   });
 }
 

@@ -35,6 +35,7 @@ import {
   type Baseline,
   changedNodesIn,
   failingIn,
+  hasClusterWideChange,
   hasUpgraded,
   isReverted,
   type KnownWorkload,
@@ -175,7 +176,12 @@ function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false
  * 2. it fails on a changed node while it works on an unchanged node, or
  * 3. it was a regression at the last comparison. This keeps an update of the workload that does not
  *    help from ending the halt. Once the rollout has been reverted, this rule applies only while
- *    the workload fails on a changed node.
+ *    the workload fails on a changed node, or
+ * 4. it had a working pod, was updated, and now crashes where the rollout has made a change, while
+ *    no unchanged node shows whether the update is to blame (`crashesWithoutComparison`).
+ *
+ * A regression does not end because the workload is scaled to zero, as an autoscaler may do to an
+ * app that has stopped working.
  *
  * A pod that had crashed shortly before the baseline may fail again. Only if it had been running
  * for minutes since, its failure counts for rules 2 and 3.
@@ -203,6 +209,8 @@ function findRegressedWorkloads(
       before?.revision === workload.revision || releases.includes(workload.release ?? "");
     const meetsRule1 = isComparable && before?.working.length && isWorse(before, workload);
     if (meetsRule1) return true;
+    const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
+    if (workload.desired === 0) return wasRegression && !isReverted(baseline);
     // For rules 2 and 3, a pod that had recovered from its crash has no excuse to fail again.
     if (!isWorse(before, workload, ["recovered"])) return false;
 
@@ -210,11 +218,29 @@ function findRegressedWorkloads(
     const worksOnUnchanged = workload.pods.some(
       (pod) => ["working", "recovered"].includes(pod.state) && isOn(unchanged, pod),
     );
-    const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
     const meetsRule2 = failsOnChanged && worksOnUnchanged;
     const meetsRule3 = wasRegression && (failsOnChanged || !isReverted(baseline));
-    return meetsRule2 || meetsRule3;
+    return meetsRule2 || meetsRule3 || crashesWithoutComparison(baseline, workload);
   });
+}
+
+/** Whether nothing that the rollout has changed can have affected a pod's node. */
+const isUntouched = (baseline: Baseline, pod: WorkloadPod) =>
+  !hasClusterWideChange(baseline) && !isOn(changedNodesIn(baseline), pod);
+
+/** Whether one of a workload's pods has failed where the rollout cannot be the cause. */
+export const failsOnUntouchedNode = (baseline: Baseline, { pods }: Workload) =>
+  pods.some((pod) => hasFailed(pod) && isUntouched(baseline, pod));
+
+/** Whether either the rollout or the workload's own update has made a working workload crash. */
+function crashesWithoutComparison(baseline: Baseline, workload: Workload): boolean {
+  const before = baseline.workloads[workloadIdOf(workload)];
+  if (!before?.working.length || (isReverted(baseline) && !baseline.releases)) return false;
+  // actions/release.ts judges the workloads of the changed releases.
+  if (releasesIn(baseline).includes(workload.release ?? "")) return false;
+  if ([before.revision, before.brokenRevision].includes(workload.revision)) return false;
+  const crashes = workload.pods.some((pod) => hasFailed(pod) && pod.state !== "cannot pull");
+  return crashes && !failsOnUntouchedNode(baseline, workload);
 }
 
 /** Whether one of a workload's pods is unavailable on a node that the rollout has changed. */
@@ -291,8 +317,16 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
   const betweenCrashes = down.filter(({ state }) => state === "between crashes");
   const starts = down.flatMap(({ startingSince }) => startingSince ?? []);
   const areStarting = down.length > 0 && starts.length === down.length;
+  const fault =
+    workload.desired === 0
+      ? { ...workloadCondition(workload, "had failed, and was then scaled to zero"), count: 1 }
+      : workloadCondition(workload);
+  const doubt = crashesWithoutComparison(baseline, workload)
+    ? ". It was updated meanwhile, so the cause may be that update or this rollout"
+    : "";
   return {
-    ...workloadCondition(workload),
+    ...fault,
+    message: fault.message + doubt,
     firstAdvice: pointsAtRollout || isOfChangedRelease ? "go back" : "find the cause",
     hostnames: down.flatMap(({ hostname }) => hostname ?? []),
     remaining: Math.max(0, workload.unavailable - betweenCrashes.length),

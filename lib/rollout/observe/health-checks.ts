@@ -1,6 +1,6 @@
 /**
- * Evaluates `phoebe:healthChecks`. A drain waits until these checks pass, but a failing check is
- * never blamed on the rollout as a regression. The summary only mentions it.
+ * Evaluates `phoebe:healthChecks`. A drain waits until these checks pass, and the end of a rollout
+ * waits for those that passed at its start. A failing check is no regression, and so no halt.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";

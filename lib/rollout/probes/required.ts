@@ -1,8 +1,9 @@
-/** Finds out before a node's change which of its probes work, and warns of the others. */
+/** Finds out before a node's change which of its probes work, and so are required afterwards. */
 
+import { coreProbes } from "../halt/evidence.ts";
 import { quoteFault } from "../health/facts.ts";
 import type { FailedProbes } from "../model/baseline.ts";
-import type { ConditionType } from "../model/conditions.ts";
+import type { ConditionType, ProbeType } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
@@ -15,7 +16,7 @@ import { allProbes, isOptional, judge, probeNames, showsFailure, toCondition } f
 /** The pause before a probe is tried again, in case DNS, the CNI or an API server is restarting. */
 const restartSeconds = 15;
 
-/** The probes whose result is already known. They do not run again before the node's change. */
+/** The probes whose result is already known. */
 export interface EarlierResults {
   readonly required?: readonly ConditionType[];
   readonly failed?: FailedProbes;
@@ -23,7 +24,8 @@ export interface EarlierResults {
 
 /**
  * Finds out which probes work on a node before a change. A probe has to fail twice in the same way,
- * and gets up to three attempts, so that a lost packet or a slow pod does not turn it off.
+ * and gets up to three attempts, so that a lost packet or a slow pod does not turn it off. A core
+ * probe that has failed earlier gets one attempt, because its node may work by now.
  *
  * @returns The last result of each probe that has run.
  */
@@ -32,7 +34,9 @@ export async function tryProbes(
   probed: ProbedNode,
   { required = [], failed = {} }: EarlierResults,
 ): Promise<ProbeResult[]> {
-  const unknown = allProbes.filter((type) => !required.includes(type) && !(type in failed));
+  const unknown = allProbes.filter(
+    (type) => !required.includes(type) && isWorthTrying(type, failed),
+  );
   // An optional probe's failure is not recorded, so any earlier pass shows that it has been tried.
   const types = required.length > 0 ? unknown.filter((type) => !isOptional(type)) : unknown;
   let results = await runProbes(context, probed, types);
@@ -40,6 +44,7 @@ export async function tryProbes(
   const reasonOf = (result: ProbeResult) => `${result.type} ${toCondition(result).reason}`;
   const needsRetry = (result: ProbeResult) => {
     if (["passed", "no-room", "no-partner"].includes(result.kind)) return false;
+    if (result.type in failed) return false;
     if (["overdue", "unanswered"].includes(result.kind)) return true;
     return !previous.map(reasonOf).includes(reasonOf(result));
   };
@@ -58,20 +63,41 @@ export async function tryProbes(
   return results;
 }
 
+/** Whether a probe runs beside the others. A pull that hangs would hold up the whole test pod. */
+export const isWorthTrying = (type: ProbeType, failed: FailedProbes): boolean =>
+  !(type in failed) || coreProbes.includes(type);
+
 /** Lists the probes that these are the results of. */
 export const typesOf = <T>(results: readonly { type: T }[]) => results.map(({ type }) => type);
 
-/** Selects the probes that a node has to pass after its change, and warns of the others. */
+/** Selects the probes that a node has to pass after its change. */
 export async function findRequiredProbes(
   context: Context,
   probed: ProbedNode,
   earlier: EarlierResults,
 ): Promise<ConditionType[]> {
   const results = await tryProbes(context, probed, earlier);
-  const { required = [], skipped = [], untested = [] } = judge(results, "beforeNode");
-  warnOfUntested(context, untested);
-  warnOfSkipped(context, probed.node, { ...earlier.failed, ...messagesByType(skipped) });
+  const { required = [] } = judge(results, "beforeNode");
   return [...(earlier.required ?? []), ...typesOf(required)];
+}
+
+/**
+ * Runs the probes that are not required of a changed node, once, because its change may have been
+ * the repair. The core probes get their own pod (`isWorthTrying`).
+ */
+export async function tryUnrequiredProbes(
+  context: Context,
+  probed: ProbedNode,
+  required: readonly ConditionType[],
+): Promise<ProbeResult[]> {
+  const due = allProbes.filter((type) => !required.includes(type) && !isOptional(type));
+  const { core = [], other = [] } = Object.groupBy(due, (type) =>
+    coreProbes.includes(type) ? "core" : "other",
+  );
+  return [
+    ...(await runProbes(context, probed, core)),
+    ...(await runProbes(context, probed, other)),
+  ];
 }
 
 /** Reduces the problems among these results to a text each, by default without their errors. */
@@ -89,7 +115,7 @@ function groupAlike(failed: FailedProbes) {
   });
 }
 
-/** Warns that these probes decide nothing. */
+/** Warns that these probes do not pass, as they did not before. */
 export function warnOfSkipped(context: Context, node: NodeRef, failed: FailedProbes): void {
   for (const [checks, message] of groupAlike(failed)) {
     const text = `skipped ${checks}, which did not pass before the change: ${message}`;
@@ -107,7 +133,7 @@ export function warnOfUntested(context: Context, results: ProbeResult[]): void {
  * The probes that a node has to pass after its change: those that passed before. A new node has
  * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
  * probe. Its kubelet is not probed, because a new cluster gets its certificate approver later. Its
- * network is tested at the end of the run, when the cluster has DNS (`probeNewNodes`).
+ * network is tested at the end of the run, when the cluster has DNS (halt/evidence.ts).
  */
 export const probesAfter = (before: HealthSnapshot | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);

@@ -1,5 +1,7 @@
 /** What a probe can show, and what each result means at each point of a rollout. */
 
+import { isAllowed } from "../../config/overrides.ts";
+import type { Obstacle } from "../model/baseline.ts";
 import type { Condition, ConditionType, ProbeType } from "../model/conditions.ts";
 import { condition, nodeSubject } from "../model/conditions.ts";
 
@@ -22,17 +24,20 @@ export const failed = (reason: string, message: string, error?: string) =>
 /** The outcome of one probe on one node. A probe that does not apply to the node has no result. */
 export type ProbeResult = Outcome & { readonly hostname: string; readonly type: ProbeType };
 
-/** What a result means. Before a change, it decides whether the probe is required afterwards. */
+/**
+ * What a result means for its node. Before a change, it decides whether the probe is required
+ * afterwards. Whether the change counts as tested is up to halt/untested.ts.
+ */
 // biome-ignore format: a table
 type Meaning =
-  | "required"  // The probe runs after a change. Only a required probe can stop a rollout.
+  | "required"  // The probe runs after a change. Only a required probe can fail the node.
   | "undecided" // The probe runs again before the node's own change.
-  | "skipped"   // Not required, with a warning. It is tried again only for a repair or a release.
+  | "skipped"   // Not required. It runs again after the change, and causes a warning if it fails.
   | "ignored"   // Not required, without a warning.
   | "ok"
   | "fails"     // The probe is repeated. Unless it passes in time, the run stops.
   | "warns"     // The run goes on, with a warning that quotes the probe's error.
-  | "untested"; // The probe decides nothing, and a warning calls the node not fully tested.
+  | "untested"; // The probe does not fail the node, and is no evidence for its change either.
 
 /** What is known about the probes, besides their latest results. */
 interface Known {
@@ -44,6 +49,8 @@ interface Known {
   readonly hasFailed?: (probe: Condition) => boolean;
   /** Whether an override accepts a probe's failure. */
   readonly isAccepted?: (probe: Condition) => boolean;
+  /** The user's overrides, of which `untested/<cause>` accepts that a probe cannot run. */
+  readonly allow?: readonly string[];
 }
 
 type Cell = Meaning | ((probe: Condition, known: Known) => Meaning);
@@ -68,7 +75,7 @@ const moments = [
   "afterNode",     // In that node's verification, for its required probes. A failure fails the node.
   "afterRelease",  // On all nodes, also after Kubernetes or the last node. A failure halts, except
                    // for an outage of a service outside after the last node (`isOutsideOutage`).
-  "newNode",       // Only pod-start and endpoint can fail it. `probeNewNodes` warns of the others.
+  "newNode",       // For pod-start and endpoint. The network is tested at the end of the run.
 ] as const;
 
 // biome-ignore format: a table
@@ -81,7 +88,7 @@ const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]>
   unanswered:   ["undecided",   "skipped",  "fails",      "fails",      "fails"],
   overdue:      [ifAllSlow,     "required", "fails",      "fails",      "fails"],
   "no-room":    [ifOthersPass,  ifPodStart, unlessFailed, unlessFailed, unlessFailed],
-  "no-partner": ["required",    "untested", unlessFailed, unlessFailed, unlessFailed],
+  "no-partner": [ifOthersPass,  "untested", unlessFailed, unlessFailed, unlessFailed],
 };
 
 /** Whether a probe fails by design in some clusters, such as air-gapped ones. */
@@ -100,8 +107,34 @@ export function judge(
     const meaning = typeof cell === "function" ? cell(toCondition(result), known) : cell;
     if (meaning !== "fails") return meaning;
     if (known.required && !known.required.includes(type)) return "skipped";
-    return known.isAccepted?.(toCondition(result)) ? "warns" : "fails";
+    return known.isAccepted?.(toCondition(result)) || isWaived(result, known) ? "warns" : "fails";
   });
+}
+
+/** Whether the user does without a probe that cannot run for this reason, and has not failed. */
+function isWaived(result: ProbeResult, { allow = [], hasFailed }: Known): boolean {
+  if (result.kind === "passed" || showsFailure(result) || hasFailed?.(toCondition(result)))
+    return false;
+  const obstacle = obstacleOf(result);
+  return obstacle !== undefined && isAllowed(allow, `untested/${obstacle}`);
+}
+
+/** Says what has kept a probe from running. Undefined if a node is at fault. */
+export function obstacleOf(problem: Problem): Obstacle | undefined {
+  switch (problem.kind) {
+    case "no-room":
+    case "no-partner":
+      return "no-room";
+    case "refused":
+      return "refused";
+    case "unanswered":
+    case "overdue":
+      return "no-answer";
+    case "inconclusive":
+      return problem.reason === "PullFailed" ? "no-image" : undefined;
+    case "failed":
+      return undefined;
+  }
 }
 
 /** Whether a result is evidence of a failure. A pod that is too slow has failed to start. */

@@ -170,7 +170,7 @@ describe("a driver that the upgrade breaks, and whose pods all restarted before 
   });
 });
 
-test("an update that is Ready for a minute, and then crashes, only gets a warning", async () => {
+test("an update that is Ready for a minute, and then crashes on a changed node, halts without blame", async () => {
   const { sim, workloads } = await ordinaryCluster();
   const feed = workloads.add("Deployment", "feed", { on: ["c1"], pinnedBy: "nodeSelector" });
   // The update arrives just before the comparison that precedes c2.
@@ -183,8 +183,8 @@ test("an update that is Ready for a minute, and then crashes, only gets a warnin
     };
     update();
   });
-  const { log } = await expectOneRun(sim);
-  expect(log.join("\n")).toMatch(/warning: after this rollout.*apps\/feed/);
+  declareUpgrade(sim);
+  expectFailed(await sim.up(), ["halted", /apps\/feed.*the cause may be that update/]);
 });
 
 describe("a fault that only a reboot reveals", () => {

@@ -75,10 +75,10 @@ describe("a health check", () => {
     expect(disruptionsOf(await converge(sim))).toContain("upgrade w2");
   });
 
-  test("is no regression if it fails after the last drain", async () => {
+  test("may fail for a while after the last drain", async () => {
     const sim = await withCheck();
     sim.stack.patch("needsReboot", "w1");
-    sim.after("drained w1", () => sim.inject("backupRunning"));
+    sim.after("drained w1", () => sim.injectFor(400, "backupRunning"));
     await converge(sim);
   });
 
@@ -110,7 +110,7 @@ describe("a health check", () => {
 });
 
 describe("the summary", () => {
-  const warning = /but not after it: healthChecks\[\d\] \(Backup\): false for\s+media.photos/;
+  const warning = /before this rollout:\s+- healthChecks\[\d\] \(Backup\): false for media.photos/;
 
   test.each([
     ["talosVersion", "v1.14.2", "upgrade w1"],
@@ -120,7 +120,7 @@ describe("the summary", () => {
     sim.stack[key] = version;
     sim.after(call, () => sim.inject("backupRunning"));
     const { state, summary } = await recordUp(sim);
-    expect([state, summary]).toEqual(["finished", expect.stringMatching(warning)]);
+    expect([state, summary]).toEqual(["failed", expect.stringMatching(warning)]);
   });
 
   test("shows a check that fails after a release's change", async () => {

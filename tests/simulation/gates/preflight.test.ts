@@ -122,8 +122,8 @@ describe("images", () => {
     const endFault = sim.inject("pullFails", "w1");
     expectStopped(await sim.up(), ["image-needs-config"]);
     sim.stack.talosVersion = "v1.14.1";
+    sim.after("applyConfig w1", endFault);
     await converge(sim);
-    endFault();
     sim.stack.talosVersion = "v1.14.2";
     await converge(sim);
   });

@@ -112,12 +112,11 @@ describe("without the Kubernetes API", () => {
     expectStopped(await sim.up(), ["api-unavailable"]);
   });
 
-  test("an edit that restarts nothing is still applied", async () => {
+  test("an edit that restarts nothing waits too, because nothing could verify it", async () => {
     const sim = await smallCluster();
     sim.stack.patch("sysctl");
     sim.inject("apiUnreachable");
-    await sim.up();
-    expect(sim.differences()).toEqual([]);
+    expectStopped(await sim.up(), ["api-unavailable"]);
   });
 
   test("versions are read through Talos", async () => {

@@ -259,11 +259,10 @@ test("a CloudNativePG instance that does not return needs one name, not two", as
 });
 
 // This is a known limit. The oracle knows that the upgrade is the cause, but phoebe cannot.
-test("on a single node, a driver that is updated and broken in one run only gets a warning", async () => {
+test("on a single node, a driver that is updated and broken in one run halts the rollout", async () => {
   const { sim, workloads } = await ordinaryCluster({ controlPlane: 1 });
   const csi = workloads.add("DaemonSet", "csi", { failsOn: isUpgraded });
   sim.after("upgrade c1", () => csi.version++);
   declareUpgrade(sim);
-  await expect(sim.up()).rejects.toThrow(/^baseline: the run succeeds although the pod of csi/);
-  expect(sim.history()).toMatch(/warning: .*apps\/csi/);
+  expectFailed(await sim.up(), ["halted", "the cause may be that update or this rollout"]);
 });

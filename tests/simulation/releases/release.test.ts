@@ -244,6 +244,7 @@ describe("an update completes", () => {
   test("under a policy that isolates the test pods, and says what it has skipped", async () => {
     const { sim, probePods, servers, dns } = await clusterWithReleases();
     probePods.areIsolated = true;
+    sim.stack.allow = ["untested/pod-network", "untested/cluster-dns"];
     dns.edit = () => servers.version++;
     expect((await expectSuccess(sim)).summary).toContain("c1, w1: skipped the check cluster-dns");
   });

@@ -19,24 +19,22 @@ describe("the probe of DNS, before a node's change,", () => {
 
   // biome-ignore format: a table
   test.each([
-    // if it         pods  pauses  warning
-    ["passes",        1,   false,  undefined,                        lose(0)],
-    ["fails once",    2,   true,   undefined,                        lose(1)],
-    ["fails twice",   2,   true,   "skipped the check cluster-dns,", lose(2)],
-    ["is too slow",   3,   true,   undefined,                        slow],
-    ["has no room",   2,   false,  "not fully tested",               fill],
-  ])("if it %s, takes %i pods", async (_, pods, pauses, warning, arrange) => {
+    // if it         pods  pauses  is required afterwards
+    ["passes",        1,   false,  true,   lose(0)],
+    ["fails once",    2,   true,   true,   lose(1)],
+    ["fails twice",   2,   true,   false,  lose(2)],
+    ["is too slow",   3,   true,   true,   slow],
+    ["has no room",   2,   false,  false,  fill],
+  ])("if it %s, takes %i pods", async (_, pods, pauses, isRequired, arrange) => {
     const sim = await smallCluster();
     arrange(sim);
     const probed = { node: declaredNode(sim, "w1"), config: "", peers: [], isReady: true };
-    const { log, seconds } = await sim.command(async (context) => {
+    const { seconds } = await sim.command(async (context) => {
       const required = await findRequiredProbes(context, probed, { required: allButDns });
-      expect(required.includes("NamesResolve")).toBe(!warning);
+      expect(required.includes("NamesResolve")).toBe(isRequired);
     });
     expect(sim.cluster.probePods.created).toHaveLength(pods);
     expect(seconds > 15).toBe(pauses);
-    const warnings = log.filter((line) => line.startsWith("warning"));
-    expect(warnings).toEqual(warning ? [expect.stringContaining(warning)] : []);
   });
 });
 

@@ -38,7 +38,7 @@ describe("a harmless change takes one run", () => {
     const { state, summary } = await recordUp(sim);
     expect(state).toBe("finished");
     expect(summary).toMatch(/c1, w2: not fully tested, because it has no room for a test pod/);
-    expect(summary).toMatch(/w1: not fully tested, because no other node has room/);
+    expect(summary).not.toMatch(/w1: not/);
   });
 
   test("if the changed node is full", async () => {
@@ -48,17 +48,24 @@ describe("a harmless change takes one run", () => {
     expect(warningsOf(await converge(sim))).toEqual([untested("w1")]);
   });
 
-  test("if the only node is full", async () => {
-    const sim = await smallCluster({ workers: 0 });
-    fill(sim, "c1");
+  test("if the only other node is full", async () => {
+    const sim = await smallCluster();
+    fill(sim, "w1");
     sim.stack.patch("network");
-    expect(warningsOf(await converge(sim))).toEqual([untested("c1")]);
+    expect(warningsOf(await converge(sim))).toEqual([untested("w1")]);
+  });
+
+  test.each([0, 2])("if each node has room for one pod, with %i workers", async (workers) => {
+    const sim = await smallCluster({ workers });
+    for (const { hostname } of sim.cluster.machines) fill(sim, hostname, 1);
+    sim.stack.patch("network");
+    await converge(sim);
   });
 
   test("if it raises maxPods, and waiting pods take the new room", async () => {
     const sim = await smallCluster({ workers: 0 });
-    fill(sim, "c1", 2);
-    sim.after("applyConfig c1 no-reboot", () => (sim.machine("c1").otherPods += 92));
+    fill(sim, "c1");
+    sim.after("applyConfig c1 no-reboot", () => (sim.machine("c1").otherPods += 90));
     sim.stack.patch("kubelet");
     expect(warningsOf(await converge(sim))).toEqual([untested("c1")]);
   });
@@ -70,14 +77,7 @@ describe("a harmless change takes one run", () => {
     await converge(sim);
   });
 
-  test("if a new node is full at once", async () => {
-    const sim = await smallCluster();
-    sim.addNode("w2");
-    sim.machine("w2").otherPods = 110;
-    expect(warningsOf(await converge(sim))).toEqual([untested("w2")]);
-  });
-
-  test("if the DNS pods wait for the drained node, and then fill it again", async () => {
+  test("if the DNS pods wait for the drained node, and then fill it again, with an override", async () => {
     const sim = await smallCluster({ stack: defaultTimeouts });
     const { workloads, probePods } = sim.cluster;
     const dns = workloads.add("Deployment", "dns", { on: ["w1"] });
@@ -85,6 +85,7 @@ describe("a harmless change takes one run", () => {
     sim.after("upgrade w1", () => fill(sim, "w1", 1));
     sim.before("drain w1", () => fill(sim, "c1"));
     sim.stack.node("w1").talosVersion = "v1.14.2";
+    sim.stack.allow = ["untested/no-room"];
     await converge(sim);
   });
 
@@ -127,6 +128,23 @@ describe("a harmful change is still found", () => {
     expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
   });
 
+  test("by the Service kubernetes, on a single node with room for one pod", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.cluster.probePods.hasApiService = (machine) => !isEdited(machine);
+    fill(sim, "c1", 1);
+    sim.stack.patch("network");
+    expectFailed(await sim.up(), ["rolled-back", "through the Service kubernetes"]);
+  });
+
+  test("by the pods that already run, if each drain fills the other nodes", async () => {
+    const sim = await withApp(2);
+    for (const hostname of ["c1", "w2"]) fill(sim, hostname, 2);
+    sim.cluster.partitions.add({ breaks: "traffic", cutsOff: isUpgraded });
+    for (const hostname of ["w1", "w2"]) sim.stack.node(hostname).talosVersion = "v1.14.2";
+    expectFailed(await sim.up(), ["untested", "reaches no pod that runs on"]);
+    expect(isUpgraded(sim.machine("w2"))).toBe(false);
+  });
+
   test("on a node that was full until its drain", async () => {
     const sim = await withApp(2);
     fill(sim, "w1");
@@ -159,6 +177,7 @@ test("a full node need not pass a probe that passes nowhere", async () => {
   const sim = await withApp(2);
   fill(sim, "w1");
   sim.cluster.probePods.areIsolated = true;
+  sim.stack.allow = ["untested/pod-network", "untested/cluster-dns"];
   sim.stack.node("w1").talosVersion = "v1.14.2";
   await converge(sim);
 });
@@ -218,6 +237,7 @@ test.each([0, 1])(
   async (workers) => {
     const sim = await smallCluster({ workers });
     fill(sim, "c1");
+    sim.stack.allow = ["untested/no-room"];
     sim.stack.patch("tinyMaxPods");
     expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"] }]);
   },

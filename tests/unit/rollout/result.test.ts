@@ -26,7 +26,7 @@ test.each<[Kind, string, string, string]>([
   ["unanswered",   "undecided",      "undecided",    "skipped"],
   ["overdue",      "undecided",      "required",     "required"],
   ["no-room",      "required",       "undecided",    "untested"],
-  ["no-partner",   "required",       "required",     "untested"],
+  ["no-partner",   "required",       "undecided",    "untested"],
 ])("before a change, the result %s makes a probe %s, %s or %s", (kind, ...expected) => {
   expect([
     meaningOf(resultOf(kind), "beforeRollout", { passedAnywhere: ["NamesResolve"] }),
