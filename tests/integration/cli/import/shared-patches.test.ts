@@ -1,25 +1,38 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { parseCluster } from "../../../../lib/config/cluster.ts";
+import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
-import { git } from "../../../support/project.ts";
+import { defaultSettings, git } from "../../../support/project.ts";
+import { generateWithTalosctl } from "../../../support/talosctl.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
-import { installer, nodeConfig } from "../../setup/import/helpers.ts";
+import { doc, installer } from "../../setup/import/helpers.ts";
 
 test("clusters that share TOPF's patches share them after their imports", async () => {
   const patch = '# Keep swapping low.\nmachine: { sysctls: { vm.swappiness: "10" } }\n';
   const machine = { install: { image: installer() }, sysctls: { "vm.swappiness": "10" } };
-  const { text } = await nodeConfig("c1", "v1.13", { machine });
   const names = ["staging", "production"];
-  const files = names.flatMap((name) => [
-    [`clusters/${name}/topf.yaml`, `clusterName: ${name}\npatchesDir: ../../shared\n`],
-    [
-      `${name}.txt`,
-      text
-        .replace(/clusterName: .*/, `clusterName: ${name}`)
-        .replace(/^( {4}id: ).{4}/m, `$1${name.slice(0, 4)}`),
-    ],
-  ]);
+  const files: [string, string][] = [];
+  for (const clusterName of names) {
+    const cluster = parseCluster({ ...defaultSettings, clusterName });
+    const patches = [doc("HostnameConfig", { auto: "off", hostname: "c1" }), { machine }].map(
+      (each) => JSON.stringify(each),
+    );
+    const config = await generateWithTalosctl(
+      cluster,
+      "controlplane",
+      patches,
+      await generateSecrets("v1.6"),
+    );
+    files.push(
+      [
+        `clusters/${clusterName}/topf.yaml`,
+        `clusterName: ${clusterName}\npatchesDir: ../../shared\n`,
+      ],
+      [`${clusterName}.txt`, config],
+    );
+  }
   const { root, run } = cliProject({
     "Pulumi.home.yaml": undefined,
     "talsecret.yaml": undefined,
