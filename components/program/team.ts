@@ -11,7 +11,12 @@ import { readSettingsOffline } from "../../lib/config/resolve-settings.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import { readProjectSettings } from "../../lib/config/settings.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
-import { type Applied, appliedRecord, Checkout } from "../../lib/operations/team/applied.ts";
+import {
+  type Applied,
+  appliedRecord,
+  Checkout,
+  listChangedPaths,
+} from "../../lib/operations/team/applied.ts";
 import {
   digestFiles,
   type Finished,
@@ -19,7 +24,7 @@ import {
   finishedRecord,
   listUntried,
 } from "../../lib/operations/team/follows.ts";
-import { listInputFiles } from "../../lib/operations/team/inputs.ts";
+import { type InputFiles, listInputFiles } from "../../lib/operations/team/inputs.ts";
 import { type RecordReader, readRecords } from "../../lib/operations/team/state.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import {
@@ -39,8 +44,6 @@ import { oneLine } from "../../lib/util/lines.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { abbreviate } from "../../lib/util/strings.ts";
 import { log, saveWait } from "./log.ts";
-
-type Inputs = ReturnType<typeof listInputFiles>;
 
 /** Adds refusals and the run's records to a plan, and prints warnings. */
 export type TeamCheck = (planned: PlannedStack) => Promise<PlannedStack>;
@@ -94,7 +97,7 @@ function startReading(stack: string): Promise<RecordReader | UserError> {
 }
 
 /** Lists the stack's files that git does not ignore. Empty before the repository's first commit. */
-function listVersioned({ all }: Inputs): string[] {
+function listVersioned({ all }: InputFiles): string[] {
   if (runGit(projectRoot, "rev-parse", "--verify", "HEAD").status !== 0) return [];
   const hasDefaults = Object.keys(readProjectSettings(projectRoot)).length > 0;
   const files = [
@@ -113,13 +116,13 @@ function listVersioned({ all }: Inputs): string[] {
 
 /** Whether a file may hold objects. The apps no longer list a file that was deleted. */
 const manifestTest =
-  ({ all, manifests }: Inputs) =>
+  ({ all, manifests }: InputFiles) =>
   (file: string) =>
     manifests.includes(file) || (!all.includes(file) && /\/(manifests|after)\//.test(file));
 
 function checkCheckout(
   { plan: { work, shown }, stack }: PlannedStack,
-  inputs: Inputs,
+  inputs: InputFiles,
   versioned: readonly string[],
   previous: Applied | undefined,
 ): { findings: Finding[]; applied?: Applied } {
@@ -131,15 +134,22 @@ function checkCheckout(
   if (versioned.length === 0 || (!previous && !hasWork)) return { findings: [] };
 
   const isManifest = manifestTest(inputs);
-  const checkout = new Checkout(projectRoot, versioned, stack.bundle.certs.os.key);
+  const checkout = new Checkout(
+    projectRoot,
+    { ...inputs, all: versioned },
+    stack.bundle.certs.os.key,
+  );
   const { record, changed } = checkout.record(previous, currentProcess().name);
   if (!hasWork && !changed.some(isManifest)) return { findings: [], applied: previous };
-  return { findings: checkout.findUndone(previous), applied: record };
+  return {
+    findings: checkout.findUndone(previous, listChangedPaths(work.actions)),
+    applied: record,
+  };
 }
 
 function checkLeader(
   { plan, declared, observed }: PlannedStack,
-  inputs: Inputs,
+  inputs: InputFiles,
   name: string,
   state: { own?: Finished; finished: Finished; leader: RecordReader | UserError },
 ): Finding[] {

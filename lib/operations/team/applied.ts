@@ -13,14 +13,15 @@ import { join } from "node:path";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { z } from "zod";
 import { type Finding, refusal } from "../../rollout/model/finding.ts";
+import { type Action, impactOf } from "../../rollout/model/plan.ts";
 import { repair } from "../../rollout/stop/remedy.ts";
 import { runGit } from "../../util/git.ts";
 import { oneLine } from "../../util/lines.ts";
 import { exists, readText } from "../../util/reader.ts";
 import { parseJson } from "../../util/stored.ts";
 import { abbreviate, sha256 } from "../../util/strings.ts";
-import { isMapping, valueAt } from "../../util/values.ts";
-import { contentOf } from "./inputs.ts";
+import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
+import { contentOf, type InputFiles } from "./inputs.ts";
 import type { RecordKind } from "./state.ts";
 
 /** The last edit of one setting. `key` and the values are digests, and "" is an absent value. */
@@ -29,6 +30,8 @@ const editSchema = z.object({
   key: z.string(),
   value: z.string(),
   earlier: z.array(z.string()),
+  /** For a patch: the digests of the setting's path in a machine config, and of its parents. */
+  within: z.array(z.string()).optional(),
   /** The checkout's commit, and its time in seconds since the Unix epoch. */
   commit: z.string().regex(/^[0-9a-f]+$/),
   time: z.number(),
@@ -62,22 +65,49 @@ export const appliedRecord: RecordKind<Applied> = {
 
 const maxEarlierValues = 8;
 
-/** Returns the values in a document by their paths. A list's order does not count. */
-function settingsIn(value: unknown, path: string): [string, unknown][] {
-  const below = (name: unknown) => `${path}/${JSON.stringify(name)}`;
+/** A value in a document. `keys` is its `path` up to the first list, which a plan shows as a whole. */
+interface Setting {
+  readonly path: readonly unknown[];
+  readonly keys: readonly string[];
+  readonly value: unknown;
+}
+
+/** Returns the values in a document. A list's order does not count. */
+function settingsIn(value: unknown): Setting[] {
   if (isMapping(value) && Object.keys(value).length > 0)
-    return Object.entries(value).flatMap(([key, child]) => settingsIn(child, below(key)));
-  if (!Array.isArray(value)) return [[path, value]];
+    return Object.entries(value).flatMap(([key, child]) =>
+      settingsIn(child).map((each) => ({
+        ...each,
+        path: [key, ...each.path],
+        keys: key === "$patch" ? [] : [key, ...each.keys],
+      })),
+    );
+  if (!Array.isArray(value)) return [{ path: [], keys: [], value }];
   return value.flatMap((item) => {
     const name = valueAt(item, "hostname") ?? valueAt(item, "name");
-    return name === undefined ? [[below(item), true]] : settingsIn(item, below(name));
+    if (name === undefined) return { path: [item], keys: [], value: true };
+    return settingsIn(item).map((each) => ({ ...each, path: [name, ...each.path], keys: [] }));
   });
 }
 
 const nameOf = (document: unknown) =>
-  JSON.stringify(
-    [["kind"], ["name"], ["metadata", "name"]].map((path) => valueAt(document, ...path)),
+  [["kind"], ["name"], ["metadata", "name"]].map((path) => valueAt(document, ...path));
+
+/** Returns `a` and `a.b` for the keys `a` and `b`. */
+const prefixesOf = (keys: readonly string[]) =>
+  keys.map((_, index) => keys.slice(0, index + 1).join("."));
+
+/** Lists the paths that a plan changes in machine configs. Undefined if it sends a whole config. */
+export function listChangedPaths(actions: readonly Action[]): string[] | undefined {
+  if (actions.some((action) => impactOf(action) === "install")) return undefined;
+  return (
+    actions
+      .flatMap((action) => (action.type === "config" ? action.changes : []))
+      .flatMap(({ path, newForm }) => (newForm ? [path, newForm.oldPath] : path))
+      // A document's name follows its kind, and may contain dots.
+      .map((path) => path.replace(/^(\w+)\/.*/, "$1"))
   );
+}
 
 /** The settings in a stack's files, and the git history of those files. */
 export class Checkout {
@@ -86,12 +116,16 @@ export class Checkout {
   /** By file, and by the digest of a setting's path. */
   readonly #settings: ReadonlyMap<string, ReadonlyMap<string, string>>;
   readonly #committed = new Map<string, ReadonlyMap<string, string>>();
+  /** By the digest of a setting's path, its `within`. */
+  readonly #within = new Map<string, string[]>();
+  readonly #patches: readonly string[];
 
   /**
    * @param root - A project in a repository that has a commit.
    * @param key - A secret, which keeps others from guessing a value from its digest.
    */
-  constructor(root: string, files: readonly string[], key: string) {
+  constructor(root: string, { all: files, patches }: Omit<InputFiles, "manifests">, key: string) {
+    this.#patches = patches;
     this.#root = root;
     this.#key = key;
     this.#settings = new Map(files.map((file) => [file, this.#parse(file, readText(root, file))]));
@@ -111,7 +145,7 @@ export class Checkout {
     const author = { commit, time: Number(time), operator, clone: this.#clone() };
     const changed = new Set<string>();
     for (const { file, key } of [...old, ...current]) {
-      const { value: before = "", earlier = [] } = edits.get(`${key} ${file}`) ?? {};
+      const { value: before = "", earlier = [], within } = edits.get(`${key} ${file}`) ?? {};
       const value = this.#valueOf({ file, key });
       if (value === before) continue;
       changed.add(file);
@@ -120,6 +154,7 @@ export class Checkout {
         key,
         value,
         ...author,
+        within: within ?? this.#within.get(key),
         earlier: [...new Set([before, ...earlier])].slice(0, maxEarlierValues),
         isCommitted: this.#valueAt("HEAD", { file, key }) === value,
       });
@@ -129,14 +164,30 @@ export class Checkout {
     return { record, changed: [...changed] };
   }
 
-  /** Refuses to take back the applied edits that this checkout has never had. */
-  findUndone(applied: Applied | undefined): Finding[] {
-    const undone = editsIn(applied).filter((edit) => {
-      const value = this.#valueOf(edit);
-      const hasMoved = () =>
-        [...this.#settings.values()].some((each) => each.get(edit.key) === edit.value);
-      return value !== edit.value && edit.earlier.includes(value) && !hasMoved();
-    });
+  /**
+   * Refuses to take back the applied edits that this checkout has never had.
+   *
+   * @param changedPaths - The result of `listChangedPaths`. The edit of a patch counts only if the
+   *   plan changes its setting, because the run that recorded the edit may have rolled it back.
+   */
+  findUndone(applied: Applied | undefined, changedPaths?: readonly string[]): Finding[] {
+    const changes = [...new Set(changedPaths)].map((path) =>
+      prefixesOf(path.split(".")).map((each) => this.#digest(each)),
+    );
+    const isInPlan = ({ within }: Edit) =>
+      !within ||
+      !changedPaths ||
+      changes.some(
+        (path) => within.includes(path.at(-1) ?? "") || path.includes(within.at(-1) ?? ""),
+      );
+    const undone = editsIn(applied)
+      .filter(isInPlan)
+      .filter((edit) => {
+        const value = this.#valueOf(edit);
+        const hasMoved = () =>
+          [...this.#settings.values()].some((each) => each.get(edit.key) === edit.value);
+        return value !== edit.value && edit.earlier.includes(value) && !hasMoved();
+      });
     const byRun = Map.groupBy(undone, (edit) => `${edit.commit} ${edit.isCommitted} ${edit.clone}`);
     return [...byRun.values()].flatMap((edits) => {
       const run = edits[0] as Edit;
@@ -190,14 +241,26 @@ export class Checkout {
   }
 
   #parse(file: string, text: string): Map<string, string> {
-    const digest = (value: unknown) =>
-      createHmac("sha256", this.#key)
-        .update(String(JSON.stringify(value)))
-        .digest("base64url")
-        .slice(0, 8);
-    const documents = text ? contentOf(file, text) : [];
-    const settings = documents.flatMap((document) => settingsIn(document, nameOf(document)));
-    return new Map(settings.map(([path, value]) => [digest(path), digest(value)]));
+    const settings = new Map<string, string>();
+    for (const document of text ? contentOf(file, text) : []) {
+      const name = nameOf(document);
+      const kind = stringsIn(valueAt(document, "kind"));
+      for (const { path, keys, value } of settingsIn(document)) {
+        const key = this.#digest([name, path]);
+        settings.set(key, this.#digest(value));
+        if (this.#patches.includes(file))
+          this.#within.set(
+            key,
+            prefixesOf([...kind, ...keys]).map((each) => this.#digest(each)),
+          );
+      }
+    }
+    return settings;
+  }
+
+  #digest(value: unknown): string {
+    const hmac = createHmac("sha256", this.#key).update(String(JSON.stringify(value)));
+    return hmac.digest("base64url").slice(0, 8);
   }
 
   #clone(): string {

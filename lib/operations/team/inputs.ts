@@ -12,6 +12,7 @@ import { parseDocuments } from "../../util/yaml.ts";
 /** A stack's files, with symbolic links resolved. */
 export interface InputFiles {
   readonly all: readonly string[];
+  readonly patches: readonly string[];
   /** The files of Kubernetes objects. Pulumi applies them, so a plan does not list their changes. */
   readonly manifests: readonly string[];
 }
@@ -50,6 +51,7 @@ export function listInputFiles(root: string, cluster: Cluster): InputFiles {
   };
   return {
     all: resolve([...patches, ...schematics, ...apps, ...values]),
+    patches: resolve(patches),
     manifests: resolve(apps.filter(isManifest)),
   };
 }

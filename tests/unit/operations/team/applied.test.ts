@@ -1,7 +1,13 @@
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
-import { type Applied, Checkout } from "../../../../lib/operations/team/applied.ts";
+import { changesBetween } from "../../../../lib/machine-config/parse.ts";
+import {
+  type Applied,
+  Checkout,
+  listChangedPaths,
+} from "../../../../lib/operations/team/applied.ts";
+import { showChanges } from "../../../../lib/rollout/model/show-changes.ts";
 import { git, project } from "../../../support/project.ts";
 
 afterEach(() => void vi.unstubAllEnvs());
@@ -26,13 +32,10 @@ function team() {
     inTime(root, "commit", "--message=Edit");
   };
   /** Returns the refusals, and records the run if there are none. */
-  const up = (root: string) => {
-    const checkout = new Checkout(
-      root,
-      files.filter((file) => existsSync(join(root, file))),
-      "key",
-    );
-    const refusals = checkout.findUndone(applied).map(({ message }) => message);
+  const up = (root: string, changedPaths?: string[]) => {
+    const all = files.filter((file) => existsSync(join(root, file)));
+    const checkout = new Checkout(root, { all, patches: all }, "key");
+    const refusals = checkout.findUndone(applied, changedPaths).map(({ message }) => message);
     if (refusals.length === 0) applied = checkout.record(applied, "ada@laptop").record;
     return refusals;
   };
@@ -117,4 +120,22 @@ test("its author may drop a commit that no branch has", () => {
   up(ada);
   git(ada, "reset", "--hard", "HEAD^");
   expect(up(ada)).toEqual([]);
+});
+
+const sysctls = (values: string) => `machine: { sysctls: { ${values} } }\n`;
+
+test.each([
+  ["removes the document", disk, `${sysctls("a.b: x")}---\n${disk}`, 1],
+  ["removes the value", sysctls("c.d: x"), sysctls("a.b: x, c.d: x"), 1],
+  ["changes only another value, after a rollback", sysctls("c.d: x"), sysctls("a.b: y"), 0],
+])("an edit that the checkout lacks, if the plan %s", (_, patch, active, refusals) => {
+  const { ada, commit, up, clone } = team();
+  const bob = clone();
+  commit(ada, "disk.yaml", patch);
+  up(ada);
+  const changes = showChanges(changesBetween(active, sysctls("a.b: x")));
+  const edit = { type: "config", mode: "live", tryFirst: false, changes } as const;
+  expect(up(bob, listChangedPaths([{ ...edit, hostname: "w1", phase: "apply" }]))).toHaveLength(
+    refusals,
+  );
 });
