@@ -54,19 +54,24 @@ export type TeamCheck = (planned: PlannedStack) => Promise<PlannedStack>;
  * @returns A function that judges a plan. It throws a `UserError` if the state cannot be read.
  */
 export function startTeamChecks(cluster: Cluster): TeamCheck {
-  const stack = pulumi.getStack();
+  const name = pulumi.getStack();
   const { follows } = cluster;
   const inputs = listInputFiles(projectRoot, cluster);
   const versioned = listVersioned(inputs);
-  const isFollowed = [...readLeaders(projectRoot).values()].includes(stack);
+  const isFollowed = [...readLeaders(projectRoot).values()].includes(name);
   const none: RecordReader = () => undefined;
-  const ownState = versioned.length > 0 || follows ? startReading(stack) : none;
+  const ownState = versioned.length > 0 || follows ? startReading(name) : none;
   const leaderState = follows ? startReading(follows) : none;
 
   return async (planned) => {
     const read = await ownState;
     if (read instanceof UserError) throw read;
-    const { findings, applied } = checkCheckout(planned, inputs, versioned, read(appliedRecord));
+    const { findings, applied, isRevert } = checkCheckout(
+      planned,
+      inputs,
+      versioned,
+      read(appliedRecord),
+    );
     let finished: Finished | undefined;
     if (follows || isFollowed) {
       const own = read(finishedRecord);
@@ -82,7 +87,9 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
     if (refusals.length > 0 && refusals.every(({ check }) => check === "follows"))
       saveWait("leader");
     const prevented = { ...plan.prevented, refusals };
-    return { ...planned, plan: { ...plan, prevented }, records: { applied, finished } };
+    // A revert does not wait for a maintenance window.
+    const stack = isRevert ? { ...planned.stack, maintenance: undefined } : planned.stack;
+    return { ...planned, stack, plan: { ...plan, prevented }, records: { applied, finished } };
   };
 }
 
@@ -125,7 +132,7 @@ function checkCheckout(
   inputs: InputFiles,
   versioned: readonly string[],
   previous: Applied | undefined,
-): { findings: Finding[]; applied?: Applied } {
+): { findings: Finding[]; applied?: Applied; isRevert?: boolean } {
   const hasWork =
     work.actions.some(({ type }) => type !== "verify") ||
     work.kubernetesUpgrade !== undefined ||
@@ -144,6 +151,8 @@ function checkCheckout(
   return {
     findings: checkout.findUndone(previous, listChangedPaths(work.actions)),
     applied: record,
+    isRevert:
+      !work.kubernetesUpgrade && checkout.onlyReverts(record, work.actions, inputs.schematics),
   };
 }
 

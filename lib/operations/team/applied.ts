@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { z } from "zod";
 import { type Finding, refusal } from "../../rollout/model/finding.ts";
-import { type Action, impactOf } from "../../rollout/model/plan.ts";
+import { type Action, impactOf, type ShownChange } from "../../rollout/model/plan.ts";
 import { repair } from "../../rollout/stop/remedy.ts";
 import { runGit } from "../../util/git.ts";
 import { oneLine } from "../../util/lines.ts";
@@ -32,6 +32,10 @@ const editSchema = z.object({
   earlier: z.array(z.string()),
   /** For a patch: the digests of the setting's path in a machine config, and of its parents. */
   within: z.array(z.string()).optional(),
+  /** Counts the recorded runs. The run 0 has found the settings, rather than edited them. */
+  run: z.number().default(0),
+  /** Whether it takes back an edit of the run before. To apply that edit again is no revert. */
+  isRevert: z.boolean().default(false),
   /** The checkout's commit, and its time in seconds since the Unix epoch. */
   commit: z.string().regex(/^[0-9a-f]+$/),
   time: z.number(),
@@ -100,14 +104,14 @@ const prefixesOf = (keys: readonly string[]) =>
 /** Lists the paths that a plan changes in machine configs. Undefined if it sends a whole config. */
 export function listChangedPaths(actions: readonly Action[]): string[] | undefined {
   if (actions.some((action) => impactOf(action) === "install")) return undefined;
-  return (
-    actions
-      .flatMap((action) => (action.type === "config" ? action.changes : []))
-      .flatMap(({ path, newForm }) => (newForm ? [path, newForm.oldPath] : path))
-      // A document's name follows its kind, and may contain dots.
-      .map((path) => path.replace(/^(\w+)\/.*/, "$1"))
-  );
+  return pathsIn(actions.flatMap((action) => (action.type === "config" ? action.changes : [])));
 }
+
+/** Leaves out the name that follows a document's kind, and what follows the name. */
+const pathsIn = (changes: readonly ShownChange[]) =>
+  changes
+    .flatMap(({ path, newForm }) => (newForm ? [path, newForm.oldPath] : path))
+    .map((path) => path.replace(/^(\w+)\/.*/, "$1"));
 
 /** The settings in a stack's files, and the git history of those files. */
 export class Checkout {
@@ -124,7 +128,11 @@ export class Checkout {
    * @param root - A project in a repository that has a commit.
    * @param key - A secret, which keeps others from guessing a value from its digest.
    */
-  constructor(root: string, { all: files, patches }: Omit<InputFiles, "manifests">, key: string) {
+  constructor(
+    root: string,
+    { all: files, patches }: Pick<InputFiles, "all" | "patches">,
+    key: string,
+  ) {
     this.#patches = patches;
     this.#root = root;
     this.#key = key;
@@ -143,9 +151,11 @@ export class Checkout {
     );
     const [commit = "", time] = this.#git("log", "-1", "--no-show-signature", "--format=%H%n%ct");
     const author = { commit, time: Number(time), operator, clone: this.#clone() };
+    const run = previous ? lastRunOf(editsIn(previous)) + 1 : 0;
     const changed = new Set<string>();
     for (const { file, key } of [...old, ...current]) {
-      const { value: before = "", earlier = [], within } = edits.get(`${key} ${file}`) ?? {};
+      const last = edits.get(`${key} ${file}`);
+      const { value: before = "", earlier = [], within } = last ?? {};
       const value = this.#valueOf({ file, key });
       if (value === before) continue;
       changed.add(file);
@@ -154,6 +164,8 @@ export class Checkout {
         key,
         value,
         ...author,
+        run,
+        isRevert: run > 1 && last?.run === run - 1 && !last.isRevert && value === earlier[0],
         within: within ?? this.#within.get(key),
         earlier: [...new Set([before, ...earlier])].slice(0, maxEarlierValues),
         isCommitted: this.#valueAt("HEAD", { file, key }) === value,
@@ -171,15 +183,9 @@ export class Checkout {
    *   plan changes its setting, because the run that recorded the edit may have rolled it back.
    */
   findUndone(applied: Applied | undefined, changedPaths?: readonly string[]): Finding[] {
-    const changes = [...new Set(changedPaths)].map((path) =>
-      prefixesOf(path.split(".")).map((each) => this.#digest(each)),
-    );
-    const isInPlan = ({ within }: Edit) =>
-      !within ||
-      !changedPaths ||
-      changes.some(
-        (path) => within.includes(path.at(-1) ?? "") || path.includes(within.at(-1) ?? ""),
-      );
+    const changes = [...new Set(changedPaths)].map((path) => this.#editTest(path));
+    const isInPlan = (edit: Edit) =>
+      !edit.within || !changedPaths || changes.some((isAt) => isAt(edit));
     const undone = editsIn(applied)
       .filter(isInPlan)
       .filter((edit) => {
@@ -202,6 +208,37 @@ export class Checkout {
         .map(([file]) => file);
       return files.length > 0 ? refuseUndoing(run, files) : [];
     });
+  }
+
+  /**
+   * Whether all that these actions change is a revert of the last change, by the record of their run.
+   *
+   * @param schematics - The files of the stack's schematics.
+   */
+  onlyReverts(record: Applied, actions: readonly Action[], schematics: readonly string[]): boolean {
+    const all = editsIn(record);
+    const run = lastRunOf(all);
+    const edits = all.filter((edit) => edit.run === run);
+    const areReverts = (some: readonly Edit[]) =>
+      some.length > 0 && some.every(({ isRevert }) => isRevert);
+    const isReverting = (action: Action) => {
+      if (action.type === "upgrade")
+        return (
+          action.from === action.to &&
+          areReverts(edits.filter(({ file }) => schematics.includes(file)))
+        );
+      const changes =
+        action.type === "config" ? action.changes.filter(({ effect }) => effect === "now") : [];
+      return pathsIn(changes).every((path) => areReverts(edits.filter(this.#editTest(path))));
+    };
+    return edits.some(({ isRevert }) => isRevert) && actions.every(isReverting);
+  }
+
+  /** Returns a test of whether an edit is at, above or below a path of a machine config. */
+  #editTest(path: string): (edit: Edit) => boolean {
+    const digests = prefixesOf(path.split(".")).map((each) => this.#digest(each));
+    return ({ within = [] }) =>
+      within.includes(digests.at(-1) ?? "") || digests.includes(within.at(-1) ?? "");
   }
 
   /** Whether all edits of a run are known here, are the user's own, or precede a shallow history. */
@@ -274,6 +311,9 @@ export class Checkout {
       .filter(Boolean);
   }
 }
+
+const lastRunOf = (edits: readonly Edit[]) =>
+  edits.reduce((last, { run }) => Math.max(last, run), 0);
 
 const editsIn = (applied: Applied | undefined) => (applied && unpack(applied.edits)) ?? [];
 

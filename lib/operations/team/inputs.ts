@@ -1,7 +1,8 @@
 /** Lists and parses the files that a stack is made from. Paths are relative to the project. */
 
-import { realpathSync } from "node:fs";
-import { basename, join, relative } from "node:path";
+import { existsSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, join, relative } from "node:path";
+import { findKustomization } from "../../config/apps/run-kustomize.ts";
 import { patchDirectoriesOf, patchFoldersOf } from "../../config/machines/patch-files.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { attempt, UserError } from "../../util/errors.ts";
@@ -13,6 +14,7 @@ import { parseDocuments } from "../../util/yaml.ts";
 export interface InputFiles {
   readonly all: readonly string[];
   readonly patches: readonly string[];
+  readonly schematics: readonly string[];
   /** The files of Kubernetes objects. Pulumi applies them, so a plan does not list their changes. */
   readonly manifests: readonly string[];
 }
@@ -35,6 +37,7 @@ export function listInputFiles(root: string, cluster: Cluster): InputFiles {
     .filter((file) => /\.ya?ml$/.test(file));
   const schematics = cluster.nodes.flatMap((node) => node.schematic ?? cluster.schematic ?? []);
   const apps = [cluster.apps].flat().flatMap(filesIn);
+  const included = listIncluded(root, apps);
   const values = apps
     .filter(isRelease)
     .flatMap((file) => contentOf(file, readText(root, file)))
@@ -50,10 +53,27 @@ export function listInputFiles(root: string, cluster: Cluster): InputFiles {
     return [...new Set(real)].sort();
   };
   return {
-    all: resolve([...patches, ...schematics, ...apps, ...values]),
+    all: resolve([...patches, ...schematics, ...apps, ...included, ...values]),
     patches: resolve(patches),
-    manifests: resolve(apps.filter(isManifest)),
+    schematics: resolve(schematics),
+    manifests: resolve([...apps.filter(isManifest), ...included]),
   };
+}
+
+/** Lists the kustomizations among some files, and all that they refer to, wherever that is. */
+function listIncluded(root: string, files: readonly string[]): string[] {
+  const isKustomization = (file: string) =>
+    findKustomization(join(root, dirname(file))) === join(root, file);
+  const found = new Set(files.filter((file) => /^kustomization/i.test(basename(file))));
+  // A Set also iterates over the files that are added meanwhile.
+  for (const file of found) {
+    const entries = isKustomization(file) ? stringsIn(contentOf(file, readText(root, file))) : [];
+    // Many keys take a path, so any text that names a file counts. A generator's may be `key=path`.
+    const paths = entries.map((entry) => join(root, dirname(file), entry.replace(/^[^=]*=/, "")));
+    for (const path of paths.filter((each) => existsSync(each)))
+      found.add(relative(root, (statSync(path).isDirectory() && findKustomization(path)) || path));
+  }
+  return [...found];
 }
 
 /** Longer files, such as a bundle of CRDs, would take too long to parse in every run. */

@@ -47,7 +47,19 @@ function team() {
   git(ada, "init", "--initial-branch=main");
   commit(ada, "README.md", "first");
   up(ada);
-  return { ada, edit, commit, inTime, up, clone };
+  /** Records a run, and says whether its change of these paths is a revert. */
+  const reverts = (...paths: string[]) => {
+    up(ada);
+    const changes = paths.map((path) => ({ path, effect: "now" as const }));
+    const action = { type: "config", mode: "reboot", tryFirst: false, changes } as const;
+    const checkout = new Checkout(ada, { all: [], patches: [] }, "key");
+    return checkout.onlyReverts(
+      applied as Applied,
+      [{ ...action, hostname: "w1", phase: "apply" }],
+      [],
+    );
+  };
+  return { reverts, ada, edit, commit, inTime, up, clone };
 }
 
 test.each([
@@ -138,4 +150,17 @@ test.each([
   expect(up(bob, listChangedPaths([{ ...edit, hostname: "w1", phase: "apply" }]))).toHaveLength(
     refusals,
   );
+});
+
+test("only the revert of the last change counts as one, also when its run is resumed", () => {
+  const { ada, commit, reverts } = team();
+  commit(ada, "a.yaml", "x: 1\n");
+  expect(reverts("y"), "the removal of an old setting").toBe(false);
+  commit(ada, "a.yaml", "x: 2\n");
+  expect(reverts("x"), "an edit").toBe(false);
+  commit(ada, "a.yaml", "x: 1\n");
+  expect([reverts("x"), reverts("x")], "its revert").toEqual([true, true]);
+  expect(reverts("x", "y"), "with an earlier edit that still waits").toBe(false);
+  commit(ada, "a.yaml", "x: 2\n");
+  expect(reverts("x"), "the edit again").toBe(false);
 });

@@ -131,3 +131,19 @@ test.each([
   const root = project({ "Pulumi.staging.yaml": stackFile({ follows: "staging" }) });
   expect(() => listLeaders(root, follows)).toThrow(message);
 });
+
+test("a stack's manifests include the kustomize bases outside its apps", () => {
+  const root = project({
+    "apps/web/manifests/kustomization.yaml": "resources: [../../../base]\nnamespace: web",
+    "base/kustomization.yaml": "resources: [a.yaml]\nconfigMapGenerator: [{ files: [k=b.conf] }]",
+    "base/a.yaml": "",
+    "base/b.conf": "",
+    "base/unused.yaml": "",
+  });
+  expect(listInputFiles(root, parseCluster(defaultSettings)).manifests).toEqual([
+    "apps/web/manifests/kustomization.yaml",
+    "base/a.yaml",
+    "base/b.conf",
+    "base/kustomization.yaml",
+  ]);
+});
