@@ -24,8 +24,8 @@ describe("an edit that lowers a node's room", () => {
   }
 
   test.each([
-    [{ maxPods: 9 }, "room for 9 pods"],
-    [{ systemReserved: { memory: "7Gi" } }, "room for 1024 MiB of memory"],
+    [{ maxPods: 9 }, "allocatable pods to 9"],
+    [{ systemReserved: { memory: "7Gi" } }, "allocatable memory to 1024 MiB"],
   ])("is rolled back at %j, although an upgrade has emptied the node", async (setting, fact) => {
     const sim = await withPods();
     sim.stack.patch(kubelet(setting), "w1", "w2");
