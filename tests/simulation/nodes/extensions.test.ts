@@ -146,6 +146,37 @@ describe("a boot that does not end", () => {
     await converge(sim);
   });
 
+  test.each([
+    ["is fixed", nut, 0],
+    ["is undone", bare, 0],
+    ["is fixed after Talos has fallen back", nut, 5000],
+  ])(
+    "on the whole control plane, as version 0.8.0 left it, %s in one run",
+    async (_, next, seconds) => {
+      const { sim } = await haltedByMisnamedDocument();
+      const image = { talosVersion: "v1.14.1", schematicId: schematicWith("nut-client") };
+      const set = [`${image.schematicId}:v1.14.1`];
+      const baseline = JSON.parse(sim.cluster.baseline.data["baseline.json"]);
+      const upgrades = ["c1", "c2", "c3"].map((hostname) => {
+        sim.machine(hostname).install(image);
+        sim.machine(hostname).extensions.fallback = { ...image, schematicId: "plain" };
+        sim.machine(hostname).reboot();
+        const record = { generation: "1", format: "4", image: `${image.schematicId}:v1.14.1` };
+        sim.cluster.records.set(sim.nodeObject(hostname).metadata.uid, record);
+        return { hostname, kind: "upgrade", replaced: ["plain:v1.14.1"], set, awaitsConfig: true };
+      });
+      const changes = [...upgrades, baseline.changes[0]];
+      sim.cluster.baseline.data["baseline.json"] = JSON.stringify({
+        ...baseline,
+        format: 6,
+        changes,
+      });
+      sim.wait(120 + seconds);
+      declare(sim, next);
+      await converge(sim);
+    },
+  );
+
   test("stays on one node beside an unrelated edit, and both are undone in one run", async () => {
     const sim = await equipped(bare);
     declare(sim, equip(nvidia.extensions, "sysctl"));

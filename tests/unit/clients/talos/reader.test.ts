@@ -471,3 +471,55 @@ test("a user's static pod may have any annotations", async () => {
   );
   expect(await talos.staticPods(c1)).toMatchObject([{ name: "a" }, { name: "b" }]);
 });
+
+test("a device's driver is the one in sysfs, and not the one that Talos saw at its boot", async () => {
+  const device = (product_id: string, driver?: string) => ({
+    class_id: "0x03",
+    subclass_id: "0x00",
+    vendor_id: "0x10de",
+    product_id,
+    driver,
+  });
+  const names = ["nvidia", "nvidia/0000:01:00.0", "nvidia/module", "nouveau", "nouveau/bind"];
+  serve(
+    resources("pcidevices", {
+      "0000:01:00.0": device("0x2684"),
+      "0000:02:00.0": device("0x1b80", "nouveau"),
+    }),
+    {
+      ...listing(...names.map((relativeName) => ({ relativeName }))),
+      request: { root: "/sys/bus/pci/drivers", recurse: true, recursionDepth: 2 },
+    },
+  );
+  expect(await talos.boundDevices(c1)).toEqual([
+    { id: "10de:2684", name: "10de:2684", driver: "nvidia" },
+  ]);
+});
+
+test("a service's exits count from its last start, as for a new document", async () => {
+  const exit = (seconds: number) => ({
+    state: "Waiting",
+    msg: "Error running it, going to restart forever",
+    ts: new Date(1000 * seconds).toISOString(),
+  });
+  const events = [
+    exit(1),
+    { state: "Starting" },
+    { state: "Waiting", msg: "Waiting for network" },
+    exit(70),
+    { state: "Running" },
+    exit(135),
+  ];
+  serve(unary("ServiceList", { services: [{ id: "ext-vpn", events: { events } }, { id: "cri" }] }));
+  expect(await talos.serviceExits(c1)).toEqual({ "ext-vpn": [70, 135], cri: [] });
+});
+
+test("a module's parameter is unknown if the kernel does not show it, but not if the request fails", async () => {
+  const path = "/sys/module/i915/parameters/a";
+  serve({ code: Code.NotFound, error: `stat ${path}: no such file or directory` });
+  expect(await talos.moduleParameter(c1, "i915", "a")).toBeUndefined();
+  serve({ code: Code.Unavailable, error: "connection reset" });
+  await expect(talos.moduleParameter(c1, "i915", "a")).rejects.toMatchObject({
+    kind: "unavailable",
+  });
+});

@@ -59,3 +59,14 @@ test("a worker's schematic cannot write lines of its own, or fill the screen", (
   expect(lines).toHaveLength(21);
   for (const line of lines) expect(line).toMatch(/^- .{1,90}$/);
 });
+
+test("the lines that change in an overlay's options are shown, unless they may be secret", () => {
+  const pi = (configTxt: string) => ({ overlay: { name: "rpi_generic", options: { configTxt } } });
+  expect(
+    linesOf(pi("arm_64bit=1\ngpu_mem=32\n"), pi("arm_64bit=1\ngpu_mem=64\npsk=hunter2")),
+  ).toEqual([
+    "- overlay option configTxt: gpu_mem=32",
+    "+ overlay option configTxt: gpu_mem=64",
+    "+ overlay option configTxt: (redacted)",
+  ]);
+});
