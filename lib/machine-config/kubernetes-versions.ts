@@ -2,7 +2,6 @@
 
 import { sortVersions } from "../util/versions.ts";
 import { imageSettings, tagPattern, versionOfImage } from "./kubernetes-images.ts";
-import { pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 
@@ -15,10 +14,6 @@ export const staticPodComponents = [
   "kube-controller-manager",
   "kube-scheduler",
 ] as const;
-
-/** Whether a dotted machine config path holds the image of a Kubernetes component. */
-export const isKubernetesImagePath = (path: string) =>
-  Object.values(imageSettings).some((name) => pathsOf(name).includes(path));
 
 /** A component's image in a machine config. Undefined if the config leaves it to Talos. */
 export const imageIn = (config: string, component: Component) =>

@@ -14,7 +14,7 @@ import { bootTimeOf, holdsBoot } from "./node-conditions.ts";
  * How long a new or edited extension has to run. A VPN with a bad key tries to log in for a minute
  * or two before it exits, and Talos restarts a service five seconds after its exit.
  */
-export const watchSeconds = 130;
+const watchSeconds = 130;
 
 /** Returns how long the youngest extension still has to run. `starts` are by service. */
 export function secondsToWatch(starts: Readonly<Record<string, string>>, now: number): number {

@@ -96,6 +96,17 @@ describe("a control plane node gets its edit before the next node is upgraded", 
     expect(touchedBy(run)).toEqual(["c1"]);
   });
 
+  test.each(["reboot", "verification"])("also if a run is killed after its %s", async (moment) => {
+    const sim = await equipped(bare, { workers: 0 });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch("kubelet");
+    const isUpgraded = () => /c1 \S+ went from Talos/.test(sim.history());
+    sim.after(moment === "reboot" ? "upgrade c1" : isUpgraded, () => sim.kill());
+    await sim.up();
+    sim.before("drain c2", () => expect(sim.machine("c1").active?.text).toContain("max-pods"));
+    await converge(sim);
+  });
+
   test.each(["v1.35.1", "v1.35.2"])(
     "if the new Talos needs it, with Kubernetes %s",
     async (kubernetesVersion) => {
@@ -211,6 +222,16 @@ describe("a boot that does not end", () => {
     expect((await converge(sim)).log.join("\n")).toContain("70 minutes");
     sim.stack.talosVersion = "v1.14.2";
     expect((await sim.up()).error).toMatch(/\[unfinished-boot\] w1.*ext-nut-client/);
+    declare(sim, nut, /w1/);
+    await converge(sim);
+  });
+
+  test("that the user has accepted makes Talos take an upgrade back, which is no drift", async () => {
+    const sim = await equipped(equip(nut.extensions), { ...small, on: /w1/ });
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim, { allow: ["node/w1/ext-nut-client"] });
+    sim.wait(5000);
+    expect(sim.machine("w1").image.talosVersion).toBe("v1.14.1");
     declare(sim, nut, /w1/);
     await converge(sim);
   });
