@@ -221,7 +221,7 @@ describe("a boot that does not end", () => {
     sim.stack.patch("label");
     expect((await converge(sim)).log.join("\n")).toContain("70 minutes");
     sim.stack.talosVersion = "v1.14.2";
-    expect((await sim.up()).error).toMatch(/\[unfinished-boot\] w1.*ext-nut-client/);
+    expectFailed(await sim.up(), { check: "unfinished-boot", message: "ext-nut-client" });
     declare(sim, nut, /w1/);
     await converge(sim);
   });
