@@ -7,6 +7,7 @@ import {
   Checkout,
   listChangedPaths,
 } from "../../../../lib/operations/team/applied.ts";
+import { describeFinding } from "../../../../lib/rollout/format/plan.ts";
 import { showChanges } from "../../../../lib/rollout/model/show-changes.ts";
 import { git, project } from "../../../support/project.ts";
 
@@ -35,7 +36,7 @@ function team() {
   const up = (root: string, changedPaths?: string[]) => {
     const all = files.filter((file) => existsSync(join(root, file)));
     const checkout = new Checkout(root, { all, patches: all }, "key");
-    const refusals = checkout.findUndone(applied, changedPaths).map(({ message }) => message);
+    const refusals = checkout.findUndone(applied, changedPaths).map(describeFinding);
     if (refusals.length === 0) applied = checkout.record(applied, "ada@laptop").record;
     return refusals;
   };
@@ -82,7 +83,7 @@ test("an older commit of the same clone is behind too", () => {
   commit(ada, "disk.yaml", disk);
   up(ada);
   git(ada, "checkout", "HEAD^");
-  expect(up(ada)).toHaveLength(1);
+  expect(up(ada)).toEqual([expect.stringContaining("[behind-checkout]")]);
 });
 
 test("a checkout that lacks a revert must not apply the reverted value again", () => {

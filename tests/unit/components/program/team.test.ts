@@ -1,0 +1,43 @@
+/** A stack that shares the patches of this repository's stack `lab`, which has never run. */
+import * as pulumi from "@pulumi/pulumi";
+import { expect, test, vi } from "vitest";
+import { startTeamChecks } from "../../../../components/program/team.ts";
+import { findUserCommand, type ProcessInfo } from "../../../../lib/clients/pulumi-process.ts";
+import { parseCluster } from "../../../../lib/config/cluster.ts";
+import type { PlannedStack } from "../../../../lib/operations/plan-stack.ts";
+import { defaultSettings } from "../../../support/project.ts";
+import { planWith, upgrade } from "../../rollout/plan/plans.ts";
+
+vi.mock("../../../../components/program/log.ts");
+vi.mock("../../../../lib/clients/pulumi-process.ts");
+vi.mock("../../../../lib/operations/team/state.ts", () => ({
+  readRecords: async () => () => undefined,
+}));
+
+test.each([
+  ["pulumi up is refused", "up", [], [{ check: "follows" }]],
+  ["pulumi up goes on with the override", "up", ["check/follows"], []],
+  ["pulumi preview succeeds", "preview", [], []],
+])("before the leader has ended green, %s", async (_, subcommand, allowedForRun, refusals) => {
+  await pulumi.runtime.setMocks(
+    { newResource: vi.fn(), call: vi.fn() },
+    "phoebe",
+    "test",
+    true,
+    "ada",
+  );
+  vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
+  const cluster = parseCluster({
+    ...defaultSettings,
+    patches: "stacks/lab/patches",
+    follows: "lab",
+  });
+  const { plan } = await startTeamChecks(cluster)({
+    plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
+    stack: { ...cluster, releases: [], bundle: { certs: { os: { key: "key" } } } },
+    declared: { nodes: [], cluster },
+    observed: { nodes: new Map() },
+    allowedForRun,
+  } as unknown as PlannedStack);
+  expect(plan.prevented.refusals).toMatchObject(refusals);
+});
