@@ -5,7 +5,9 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
+import { isWithin } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
+import { kindInKey } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { isInside } from "../../util/git.ts";
 import { isMapping, valueAt } from "../../util/values.ts";
@@ -30,9 +32,13 @@ interface Write {
   readonly value: unknown;
 }
 
-/** The lists that Talos replaces in a merge. It appends to all others. */
-const replacedLists =
-  /^(podSubnets|serviceSubnets|domains|advertise|importRoutes|neighbors|ingress|ports)$/;
+/** Whether Talos replaces a list in a merge. It appends to all others. */
+function isReplaced([id = "", ...keys]: readonly string[]): boolean {
+  const path = id ? [kindInKey(id), ...keys] : keys;
+  const names = ["podSubnets", "serviceSubnets", "replacedLists"] as const;
+  return names.some((name) => isWithin(path, name));
+}
+
 /** The keys by which Talos merges the items of a list. */
 const itemKeys = ["interface", "deviceSelector", "vlanId"];
 
@@ -41,7 +47,7 @@ function valuesIn(value: unknown, path: readonly string[]): Pick<Write, "path" |
   if (valueAt(value, "$patch") === "delete") return [{ path, value: undefined }];
   if (isMapping(value))
     return Object.entries(value).flatMap(([key, child]) => valuesIn(child, [...path, key]));
-  if (!Array.isArray(value) || replacedLists.test(path.at(-1) ?? "")) return [{ path, value }];
+  if (!Array.isArray(value) || isReplaced(path)) return [{ path, value }];
   return value.flatMap((item) => {
     const id = itemKeys.map((key) => valueAt(item, key)).find((each) => each !== undefined);
     return id === undefined ? [] : valuesIn(item, [...path, JSON.stringify(id)]);

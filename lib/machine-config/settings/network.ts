@@ -102,6 +102,17 @@ export const networkRows = {
   virtualIpLinks: { document: "*VIPConfig.link" },
   firewallDefault: { document: "NetworkDefaultActionConfig.ingress" },
   firewallRules: { document: "NetworkRuleConfig" },
+  // Besides the cluster's subnets, these lists have the tag merge:"replace" in Talos's source.
+  replacedLists: {
+    document: [
+      "NetworkRuleConfig.ingress",
+      "NetworkRuleConfig.portSelector.ports",
+      "ResolverConfig.searchDomains.domains",
+      "BGPInstanceConfig.advertise",
+      "BGPInstanceConfig.importRoutes",
+      "BGPInstanceConfig.neighbors",
+    ],
+  },
   virtualIps: {
     document: ["HCloudVIPConfig", "Layer2VIPConfig"],
     forControlPlane: true,

@@ -7,6 +7,8 @@ const sysctl = (value: string) => `machine: { sysctls: { vm.swappiness: ${value}
 const subnet = (value: string) => `cluster: { network: { podSubnets: [${value}] } }`;
 const mtu = (value: number) =>
   `machine: { network: { interfaces: [{ interface: eth0, mtu: ${value} }] } }`;
+const rule = (port: number) =>
+  `{ apiVersion: v1alpha1, kind: NetworkRuleConfig, name: a, portSelector: { ports: [${port}] } }`;
 const deletion = "machine: { sysctls: { $patch: delete } }";
 const cluster = parseCluster({ ...defaultSettings, patches: ["shared", "own"] });
 const read = (files: Record<string, string>) => () =>
@@ -17,6 +19,7 @@ test.each([
   ["a later folder", "worker/a.yaml", sysctl("10"), sysctl("1")],
   ["a deletion", "global/z.yaml", deletion, sysctl("1")],
   ["a list that Talos replaces", "global/z.yaml", subnet("10.1.0.0/16"), subnet("10.2.0.0/16")],
+  ["such a list in a named document", "global/z.yaml", rule(80), rule(443)],
   ["a merged list item", "global/z.yaml", mtu(1500), mtu(9000)],
 ])("a shared patch must not beat the stack's own by %s", (_, file, shared, own) => {
   expect(read({ [`shared/${file}`]: shared, "own/global/m.yaml": own })).toThrow(
