@@ -7,7 +7,7 @@ import { isPrivateFile } from "../../config/secrets/plaintext-files.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { hasWordsFrom } from "../../config/secrets/repository-texts.ts";
 import { findGitRoot } from "../../util/git.ts";
-import { readExternalFile } from "../../util/reader.ts";
+import { readExternalText } from "../../util/reader.ts";
 import { isAmong } from "./old-files.ts";
 import { withoutComments } from "./talconfig.ts";
 
@@ -30,7 +30,7 @@ export function readPrivateVariables(
 ): string[] {
   const mains = oldFiles.filter((path) => mainFiles.includes(basename(path)));
   const texts = [
-    ...mains.map((path) => readExternalFile(resolve(root, path)).toString()),
+    ...mains.map((path) => readExternalText(resolve(root, path))),
     ...[...files].filter(([path]) => isAmong(oldFiles, path)).map(([, text]) => text),
   ];
   const names = texts
@@ -43,9 +43,7 @@ export function readPrivateVariables(
     .flatMap((cwd) => globSync(variableFiles, { cwd }).map((name) => resolve(cwd, name)))
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
     .map((path) => ({
-      text: readExternalFile(path)
-        .toString()
-        .replace(/^\uFEFF/, ""),
+      text: readExternalText(path).replace(/^\uFEFF/, ""),
       isPrivate: isPrivateFile(root, path),
     }));
   const readable = found.filter(({ isPrivate }) => !isPrivate).map(({ text }) => text);
