@@ -43,7 +43,7 @@ export function readPrivateVariables(
     .flatMap((cwd) => globSync(variableFiles, { cwd }).map((name) => resolve(cwd, name)))
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
     .map((path) => ({
-      text: readExternalText(path).replace(/^\uFEFF/, ""),
+      text: readExternalText(path),
       isPrivate: isPrivateFile(root, path),
     }));
   const readable = found.filter(({ isPrivate }) => !isPrivate).map(({ text }) => text);
