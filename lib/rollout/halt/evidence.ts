@@ -135,7 +135,7 @@ export const afterClusterChanged = (baseline: Baseline): Baseline =>
 
 /**
  * Records that the changed releases are rolled out. They need a test, unless they are back where
- * they were and no node's change reaches the whole cluster.
+ * they were and no node has changed.
  */
 export function afterReleasesSettled(baseline: Baseline, areUndone: boolean): Baseline {
   if (!areUndone) return hasChangedRelease(baseline) ? afterClusterChanged(baseline) : baseline;

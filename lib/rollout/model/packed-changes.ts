@@ -12,10 +12,14 @@ const maxPlainLength = 64 * 1024;
 /** Unlike gzip, Brotli finds a repetition that lies megabytes back. */
 const params = { [constants.BROTLI_PARAM_QUALITY]: 5, [constants.BROTLI_PARAM_LGWIN]: 24 };
 
-/** Replaces `changes` and `rolledBack` with `packedChanges`, if they are large. */
-export function packChanges(stored: { changes: unknown; rolledBack?: unknown }): object {
-  const { changes, rolledBack, ...rest } = stored;
-  const text = JSON.stringify({ changes, rolledBack });
+/** Replaces the fields that hold those digests with `packedChanges`, if they are large. */
+export function packChanges(stored: {
+  changes: unknown;
+  rolledBack?: unknown;
+  evidence?: unknown;
+}): object {
+  const { changes, rolledBack, evidence, ...rest } = stored;
+  const text = JSON.stringify({ changes, rolledBack, evidence });
   if (text.length <= maxPlainLength) return stored;
   return { ...rest, packedChanges: brotliCompressSync(text, { params }).toString("base64") };
 }

@@ -264,7 +264,10 @@ function wayToRemove(
     damaged: () => true,
     undeclared: () => true,
   }[because];
-  const hostname = hostnames.find((each) => applies(sim.machine(each)));
+  // A stack file without a control plane node does not load.
+  const leavesControlPlane = (hostname: string) =>
+    sim.stack.nodes.some((node) => node.role === "controlplane" && node.hostname !== hostname);
+  const hostname = hostnames.find((each) => applies(sim.machine(each)) && leavesControlPlane(each));
   if (!hostname) return false;
   if (because === "gone" || because === "waiting-to-join")
     return () => sim.removeNode(hostname, "lost");

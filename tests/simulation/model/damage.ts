@@ -6,6 +6,7 @@
 
 import { allowedSizeOf } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
+import { HiddenFaults } from "./hidden-faults.ts";
 import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
 import { type Part, Parts } from "./parts.ts";
@@ -66,6 +67,7 @@ export class Damage {
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
   readonly #parts: Parts;
+  readonly #hidden: HiddenFaults;
   readonly #skips = new Skips();
   readonly #changes: Change[] = [];
   /** The processes that have changed each machine or its Node, in order. */
@@ -78,6 +80,7 @@ export class Damage {
     this.#cluster = cluster;
     this.#report = report;
     this.#parts = new Parts(cluster);
+    this.#hidden = new HiddenFaults(cluster, report);
     cluster.onReconciled = () => this.#parts.update();
   }
 
@@ -89,6 +92,7 @@ export class Damage {
 
   /** Call it before each step by which a process changes a running machine, except a rollback. */
   onChange(process: Process, machine: Machine, step: Step): void {
+    if (step.type === "config") this.#hidden.onConfig(process.run, machine, step.config);
     const known = this.#changes.find(
       (each) => each.process === process && each.machine === machine,
     );
@@ -114,6 +118,7 @@ export class Damage {
   /** Call it before Helm changes a release. That is allowed during a halt, but not beside a node. */
   onRelease(process: Process): void {
     const { run } = process;
+    this.#hidden.onRelease();
     if (run.isBringUp) return;
     const other = this.#changes.find((each) => each.process.run === run && !each.process.exitedAt);
     if (other) this.#report(`order: ${process.name} changes beside ${other.machine.hostname}`);
@@ -167,6 +172,7 @@ export class Damage {
 
   /** Call it when `pulumi up` or `phoebe reboot` has succeeded. */
   onSuccess(run: Run): void {
+    this.#hidden.onSuccess(run);
     // The first etcd snapshot follows the last comparison, and may take any time.
     const endedAt = run.backupStartedAt ?? this.#cluster.scheduler.now;
     this.#expire(run);

@@ -1,6 +1,7 @@
 /** The parts of the fake cluster that a rollout must not damage, and since when each is healthy. */
 import { allowedSizeOf, findUnallowedStorage } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
+import { waivesTests } from "./hidden-faults.ts";
 import type { Machine } from "./machine.ts";
 import type { Harm } from "./machine-config.ts";
 import type { App, Pod } from "./pod.ts";
@@ -96,7 +97,9 @@ function servicesOf({ nodes, probePods }: Cluster, machine: Machine): Part[] {
       {
         name: `the ${name} of ${hostname}`,
         machine,
-        isAllowed: (run) => allowedSizeOf(run, `node/${hostname}/${name}`) > 0,
+        isAllowed: (run) =>
+          allowedSizeOf(run, `node/${hostname}/${name}`) > 0 ||
+          (name === "cluster-dns" && waivesTests(run)),
         harm: name === "kubelet" ? name : undefined,
       },
       () => stateOf(machine.runsServices && isBroken(), works() && isUp()),

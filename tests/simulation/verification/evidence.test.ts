@@ -233,6 +233,16 @@ test("an undo stops at the first node that it breaks, if the outage has ended", 
   expect(oneRunNamesOf(run)).not.toEqual([]);
 });
 
+test("the undo of a release ends its halt, although a node that has failed is full", async () => {
+  const sim = await cluster();
+  addReleases(sim);
+  declareChart(sim, "dns", "silent");
+  expectFailed(await sim.up(), ["halted", "w1: a new pod on it cannot resolve names"]);
+  fill(sim, "w1");
+  undoCharts(sim);
+  await converge(sim);
+});
+
 describe("a failed test is not forgotten when its node fills up", () => {
   test("after it has kept an edit from spreading", async () => {
     const sim = await cluster({ stack: { allow: ["untested/no-room"] } });

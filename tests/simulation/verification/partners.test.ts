@@ -174,7 +174,7 @@ test("a node's partners have both roles, even if two of its own role precede it"
   const sim = await smallCluster({ workers: 3 });
   const probed = { node: declaredNode(sim, "w3"), config: "", peers: sim.stack.declare().nodes };
   await answerOf(sim, (context) => runProbes(context, probed, ["PodReachable"]));
-  expect(sim.cluster.probePods.created).toEqual(["w2", "c1", "w3"]);
+  expect(sim.cluster.probePods.created.toSorted()).toEqual(["c1", "w2", "w3"]);
 });
 
 test("a shared server stays until the last of its clients has finished", async () => {

@@ -71,7 +71,7 @@ test("the stack file accepts the examples of exactly these kinds of override", (
     (kind) => !storageSystems.some(({ override }) => override === kind),
   );
   expect(others.map(({ form }) => form.split("/")[0]).join(" ")).toBe(
-    "check pdb pod deployment statefulset daemonset controller apiservice service node quorum downgrade",
+    "check pdb pod deployment statefulset daemonset controller apiservice service node untested quorum downgrade",
   );
 });
 
