@@ -97,6 +97,10 @@ export function listMissingTests(baseline: Baseline): MissingTest[] {
   ];
 }
 
+/** Whether a rollout has probes to run before it can end. */
+export const awaitsTests = (baseline: Baseline | undefined): boolean =>
+  baseline !== undefined && (!!baseline.awaitsProbes || listMissingTests(baseline).length > 0);
+
 /** Selects the values of a change that have to be tested, leaving out those that it restores. */
 export function valuesToTest({ changes }: Baseline, { hostnames, toTest = [] }: ProposedChange) {
   const original = originalValuesIn(changes.filter((each) => hostnames.includes(each.hostname)));

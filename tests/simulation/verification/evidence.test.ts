@@ -104,6 +104,7 @@ describe("a full node", () => {
     fill(sim, "w2");
     sim.stack.patch("wrongClusterDns", "w2");
     for (const _ of ["first", "rerun"]) expectFailed(await sim.up(), ["untested", "no room"]);
+    expect((await sim.status()).verdict).toBe("different");
     sim.stack.revert("wrongClusterDns");
     await converge(sim);
   });
