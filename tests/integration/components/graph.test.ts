@@ -370,6 +370,7 @@ test("CA keys reach only the steps that have a control plane config, and these h
       .map(([name]) => name);
     expect(holders.sort(), path).toEqual([
       ...["c1", "c2", "c3"].flatMap((node) => [`${node}-apply`, `${node}-upgrade`]),
+      "finish",
       "kubernetes-upgrade",
       "repair",
     ]);

@@ -346,9 +346,9 @@ describe("an edit of a volume's size", () => {
   });
 
   test.each([
-    ["films", ["10GiB"], /set grow: true, and run phoebe reboot.*declare a new volume/],
-    ["EPHEMERAL", ["10GiB"], /behind it, run phoebe reboot.*reinstall the node/],
-    ["EPHEMERAL", [], /behind it, run phoebe reboot.*reinstall the node/],
+    ["films", ["10GiB"], /needs grow: true, a larger maxSize.*declare a new volume/],
+    ["EPHEMERAL", ["10GiB"], /needs a reboot, because Talos grows the volume EPHEMERAL/],
+    ["EPHEMERAL", [], /needs a larger maxSize, and free space.*reinstall the node/],
   ])("says what it takes for %s, which had the size %j", async (name, sizes, advice) => {
     const sim = await smallCluster({ patches: sizes.map((size) => volume(name, size)) });
     sim.stack.patch(volume(name, "30GiB"));

@@ -386,9 +386,7 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   links(address: string, state: "configured" | "maintenance") {
-    return this.#queryIn(state, "links", address, ({ links, mtu }) =>
-      links.map((link) => (link.id === "eth0" ? { ...link, mtu } : link)),
-    );
+    return this.#queryIn(state, "links", address, status.linksOf);
   }
 
   /** The first card has the addresses of the nodes' network, and the last card all others. */

@@ -226,9 +226,14 @@ export function volumesOf({ volumes, reconciledConfig: { value }, active }: Mach
   return value && value !== active ? volumes.earlierStatuses : volumes.statuses;
 }
 
+/** A machine's links. Only the first card's MTU is simulated. */
+export const linksOf = ({ links, mtu }: Machine) =>
+  links.map((link) => (link.id === "eth0" ? { ...link, mtu } : link));
+
 /** What a machine reports in maintenance mode. */
 export function factsOf(machine: Machine): MachineFacts {
-  const { links, dhcpAddress, address } = machine;
+  const { dhcpAddress, address } = machine;
+  const links = linksOf(machine);
   const { talosVersion, schematicId } = machine.image;
   const schematic = extensionsOf(schematicId).length > 0 ? schematicTextOf(schematicId) : "";
   const image = { talosVersion, secureBoot: false, platform: "metal", schematic };

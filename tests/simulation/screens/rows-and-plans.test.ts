@@ -171,8 +171,10 @@ describe("the summary of an adoption", () => {
 
 test("the summary of a halt books the wait on the node that has caused it", async () => {
   const { summary } = await recordUp(await beforeHalt());
-  const [total, own] = summary.matchAll(/(\d+)m\d\ds/g);
-  expect(own?.[1]).toBe(total?.[1]);
+  const [total = 0, own = 0] = [...summary.matchAll(/(\d+)m(\d\d)s/g)].map(
+    ([, minutes, seconds]) => 60 * Number(minutes) + Number(seconds),
+  );
+  expect(own).toBeGreaterThan(total - 30);
   expect(summary).toMatch(/c1 +unhealthy .*\n +c2 +not started\n/);
 });
 

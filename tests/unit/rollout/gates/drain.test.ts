@@ -42,7 +42,8 @@ interface Setup {
 
 /** Returns a context with a fake API server, and the list that receives the writes to it. */
 function clusterWith(setup: Setup) {
-  const { nodes = [node("w1"), node("w2")], lists = {}, allow = [] } = setup;
+  const { lists = {}, allow = [] } = setup;
+  let { nodes = [node("w1"), node("w2")] } = setup;
   const writes: [request: string, body?: unknown][] = [];
   const get = async (path: string) => {
     if (path === "/apis") return { groups: lists.clusters ? [{ name: "postgresql.cnpg.io" }] : [] };
@@ -52,6 +53,10 @@ function clusterWith(setup: Setup) {
   };
   const request = async (path: string, { method, body }: RequestOptions) => {
     writes.push([`${method} ${path.replace(/^\/api\/v1\/(namespaces\/a\/)?/, "")}`, body]);
+    if (path.endsWith("/nodes/w1")) {
+      const { spec, metadata } = body as ReturnType<typeof node>;
+      nodes = [node("w1", spec, metadata.labels), ...nodes.slice(1)];
+    }
     const name = /\/pods\/(\w+)/.exec(path)?.[1];
     setup.pods = setup.pods?.map((each) =>
       each.metadata.name === name ? { ...each, metadata: { ...each.metadata, uid: "new" } } : each,
