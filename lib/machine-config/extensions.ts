@@ -4,8 +4,8 @@ import { isDeepStrictEqual } from "node:util";
 import { isOlder } from "../util/versions.ts";
 import { schematicStringsAt } from "./image-traits.ts";
 import { joinDocuments, parseByName } from "./impact.ts";
-import { pathOf, splitPath } from "./lookup.ts";
-import { documentsIn } from "./parse.ts";
+import { isWithin, pathOf, splitPath } from "./lookup.ts";
+import { documentsIn, type SettingChange } from "./parse.ts";
 import { kindInKey, readAll, readByDocument } from "./read.ts";
 
 /** Lists a schematic's extensions without their publisher, such as `nut-client`. */
@@ -19,6 +19,10 @@ export const configuredServicesIn = (config: string): string[] =>
   [...readByDocument(documentsIn(config), "extensionServices").keys()].map(
     (id) => `ext-${id.slice(kindInKey(id).length + 1)}`,
   );
+
+/** Whether a change adds or edits an `ExtensionServiceConfig`, which restarts its service. */
+export const configuresService = ({ path, after }: SettingChange): boolean =>
+  isWithin(path, "extensionServices") && !(path.length === 1 && after === undefined);
 
 /**
  * Returns `base` with the settings of `source` that have to change together with the image: the

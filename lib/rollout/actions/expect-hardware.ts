@@ -1,14 +1,15 @@
 /** Adds to a node's health snapshot what its change means for its drivers and its extensions. */
 
 import { mayAddDriver, removesDriver, type System } from "../../machine-config/drivers.ts";
-import { extensionsIn } from "../../machine-config/extensions.ts";
+import { configuresService, extensionsIn } from "../../machine-config/extensions.ts";
 import { effectiveChanges } from "../../machine-config/impact.ts";
-import { isWithin } from "../../machine-config/lookup.ts";
-import { replacedValuesOf } from "../halt/reverts.ts";
+import { replacedValuesOf, undoesChange } from "../halt/reverts.ts";
 import type { Baseline } from "../model/baseline.ts";
 import { configsOf } from "../model/change.ts";
+import type { Context } from "../model/context.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { imageIdOf } from "../model/node-state.ts";
+import { orUnknown } from "../model/wait.ts";
 import type { Attempt } from "./pending-change.ts";
 
 /**
@@ -17,10 +18,13 @@ import type { Attempt } from "./pending-change.ts";
  *
  * @param baseline - The rollout so far, without this change.
  */
-export function withExpectedHardware(
-  { target: { node, observedNode }, change, before }: Attempt,
+export async function withExpectedHardware(
+  context: Context,
+  attempt: Attempt,
   baseline: Baseline | undefined,
-): HealthSnapshot | undefined {
+): Promise<HealthSnapshot | undefined> {
+  const { target, change, before } = attempt;
+  const { node, observedNode } = target;
   if (!before) return undefined;
   const from = { schematic: observedNode.reportedSchematic ?? "", config: observedNode.active };
   const to = {
@@ -32,10 +36,9 @@ export function withExpectedHardware(
   const devices = before.hardware?.devices?.map((device) =>
     removesDriver(device.driver, from, to) ? { ...device, driverIs } : device,
   );
-  const tried = baseline?.changes.flatMap(({ hostname, set }) =>
-    hostname === node.hostname ? [] : set,
-  );
-  const isFirst = listNewValues(from, to, imageIdOf(node)).some((id) => !tried?.includes(id));
+  const isFirst =
+    isFirstWithImage(attempt, from, to, baseline) ||
+    (await isFirstWithDocuments(context, attempt, listDocumentValues(from, to), baseline));
   return {
     ...before,
     hardware: before.hardware && { ...before.hardware, devices },
@@ -43,17 +46,56 @@ export function withExpectedHardware(
   };
 }
 
+/** Lists the images and values that the rollout has given to a node. */
+const givenTo = (baseline: Baseline | undefined, hostname: string): string[] =>
+  baseline?.changes.flatMap((each) => (each.hostname === hostname ? each.set : [])) ?? [];
+
 /**
- * Lists what a change gives to the extensions, as the baseline records it: the image if it has a
- * new extension, and each new or edited document. A key that differs by node is new on each.
+ * Whether an upgrade brings an extension that no other node has tried. Each version of Talos has its
+ * own builds of all extensions.
  */
-function listNewValues(from: System, to: System, imageId: string): string[] {
-  const running = extensionsIn(from.schematic);
-  const addsExtension = extensionsIn(to.schematic).some((name) => !running.includes(name));
+function isFirstWithImage(
+  { target: { node, observedNode, peers }, change }: Attempt,
+  from: System,
+  to: System,
+  baseline: Baseline | undefined,
+): boolean {
+  const image = imageIdOf(node);
+  if (change.type !== "upgrade" || undoesChange(baseline, node.hostname, [image])) return false;
+  const known = node.talosVersion === observedNode.talosVersion ? extensionsIn(from.schematic) : [];
+  const isTried = peers.some(
+    ({ hostname }) => hostname !== node.hostname && givenTo(baseline, hostname).includes(image),
+  );
+  return !isTried && extensionsIn(to.schematic).some((name) => !known.includes(name));
+}
+
+/**
+ * Whether no other node with the same schematic has tried these values. A node with another
+ * schematic may have the document from a common patch, but not the extension.
+ */
+async function isFirstWithDocuments(
+  { talos }: Context,
+  { target: { node, peers } }: Attempt,
+  values: readonly string[],
+  baseline: Baseline | undefined,
+): Promise<boolean> {
+  if (values.length === 0) return false;
+  for (const { hostname, address } of peers) {
+    const given = givenTo(baseline, hostname);
+    if (hostname === node.hostname || !values.every((value) => given.includes(value))) continue;
+    const system = await orUnknown(talos.systemState(address));
+    if (system?.schematicId === node.schematicId) return false;
+  }
+  return true;
+}
+
+/**
+ * Lists the values of the new and edited documents, as the baseline records them. A key that differs
+ * by node is new on each.
+ */
+function listDocumentValues(from: System, to: System): string[] {
   const { set } = replacedValuesOf(from.config, to.config);
-  const ofDocuments = effectiveChanges(from.config, to.config).flatMap(({ path, after }, index) => {
-    const removesDocument = path.length === 1 && after === undefined;
-    return isWithin(path, "extensionServices") && !removesDocument ? (set[index] ?? []) : [];
-  });
-  return addsExtension ? [imageId, ...ofDocuments] : ofDocuments;
+  return effectiveChanges(from.config, to.config).flatMap((change, index) =>
+    configuresService(change) ? (set[index] ?? []) : [],
+  );
 }

@@ -61,12 +61,16 @@ export async function drainAndAwaitApps(
 
   const { clusterClock, cluster } = context;
   const works = (pod: Pod) => isPodReady(pod) && !hasCrashedRecently(pod, clusterClock.now());
-  // An app with a working pod on another node has already been tried there.
+  // An app with a working pod on an upgraded node has already been tried there. A cordoned node may
+  // be another worker of the batch, whose pods were listed before its upgrade.
+  const upgraded = kubeNodes
+    .filter((each) => !each.spec.unschedulable && !isOld(each, target, baseline))
+    .map(({ metadata }) => metadata.name);
   const working = pods.filter((pod) => pod.spec.restartPolicy === "Always" && works(pod));
-  const ownersOf = (isHere: boolean) =>
-    new Set(working.filter((pod) => (pod.spec.nodeName === nodeName) === isHere).map(ownerOf));
-  const tried = ownersOf(false);
-  const owners = new Set([...ownersOf(true)].filter((owner) => !tried.has(owner)));
+  const ownersOn = (names: readonly string[]) =>
+    new Set(working.filter(({ spec }) => names.includes(spec.nodeName ?? "")).map(ownerOf));
+  const tried = ownersOn(upgraded);
+  const owners = new Set([...ownersOn([nodeName])].filter((owner) => !tried.has(owner)));
   if (owners.size === 0) return;
   // A pod without a readiness probe is Ready until its first crash.
   const isProven = (pod: Pod) =>
@@ -94,6 +98,11 @@ export async function drainAndAwaitApps(
   throw new StalePlanError(`An app that has left ${hostname} is not Ready`);
 }
 
+/** Whether a Node runs the version that the target is about to leave, and has had no upgrade. */
+const isOld = (kubeNode: KubernetesNode, target: ChangeTarget, baseline: Baseline): boolean =>
+  reportedVersionsOf(kubeNode).talos === target.observedNode.talosVersion &&
+  !hasUpgraded(baseline, hostnameOfNode(target.peers, kubeNode.metadata.name));
+
 /** Returns a drained node's Node, unless another node with the old Talos can still take pods. */
 function findIfLast(
   kubeNodes: readonly KubernetesNode[],
@@ -102,10 +111,9 @@ function findIfLast(
 ): KubernetesNode | undefined {
   const own = findNode(kubeNodes, target.node);
   if (!own || hasManualCordon(own)) return undefined;
-  const isOld = (kubeNode: KubernetesNode) =>
-    reportedVersionsOf(kubeNode).talos === target.observedNode.talosVersion &&
-    !hasUpgraded(baseline, hostnameOfNode(target.peers, kubeNode.metadata.name));
   const takesPods = (kubeNode: KubernetesNode) =>
     isNodeReady(kubeNode) && !kubeNode.spec.unschedulable && canAcceptPods(kubeNode, own);
-  return kubeNodes.some((each) => takesPods(each) && isOld(each)) ? undefined : own;
+  return kubeNodes.some((each) => takesPods(each) && isOld(each, target, baseline))
+    ? undefined
+    : own;
 }

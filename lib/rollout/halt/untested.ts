@@ -31,6 +31,7 @@ export type Objection = Unpassed & { readonly override: string };
 
 /** What the rules need to know about the change whose turn it is. */
 export type NextChange = Pick<RolloutChange, "hostnames" | "mayRemove"> & {
+  readonly kind?: RolloutChange["kind"];
   /** Whether the change cannot be the repair of a probe that fails. */
   readonly needsPassingProbes?: boolean;
 };
@@ -99,6 +100,8 @@ const mayRemove = (change: NextChange, result: TestResult): boolean =>
 
 /** Lists the missing tests of the earlier changes that this change would take further. */
 export function listTestsBefore(baseline: Baseline, next: RolloutChange): MissingTest[] {
+  // Such an edit can only be tested once the last node has it, and it may be the repair.
+  if (next.onlyEditsManifests) return [];
   const values = valuesToTest(baseline, next);
   return listMissingTests(baseline).filter(({ type, hostname, change }) => {
     if (!hostname) return next.isClusterWide || next.bringsVersion;

@@ -1,5 +1,6 @@
 /** Says how an edit of a machine config has to be tested (halt/evidence.ts). */
 
+import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { effectiveChanges } from "../../machine-config/impact.ts";
 import { isWithin, overlaps } from "../../machine-config/lookup.ts";
 import type { SettingChange } from "../../machine-config/parse.ts";
@@ -17,6 +18,7 @@ const clusterSettings: readonly SettingName[] = [
   "authentication",
   "controllerManager",
   "scheduler",
+  "cni",
   "proxy",
   "coreDns",
   "manifests",
@@ -60,7 +62,10 @@ export function describeTests(
   active: string,
   config: string,
   set: readonly string[],
-): Pick<RolloutChange, "toTest" | "isClusterWide" | "mayRemove" | "onlyMakesRoom"> {
+): Pick<
+  RolloutChange,
+  "toTest" | "isClusterWide" | "onlyEditsManifests" | "mayRemove" | "onlyMakesRoom"
+> {
   const changes = effectiveChanges(active, config);
   const isShared = changes.map(({ path }) => clusterSettings.some((name) => isWithin(path, name)));
   const leaves = changes.flatMap(leavesOf);
@@ -73,6 +78,7 @@ export function describeTests(
   return {
     toTest: set.filter((_, index) => !isShared[index]),
     isClusterWide: isShared.includes(true),
+    onlyEditsManifests: changes.length > 0 && changes.every(isManifestChange),
     mayRemove,
     onlyMakesRoom: leaves.length > 0 && leaves.every(raisesMaxPods),
   };

@@ -60,13 +60,16 @@ export async function selectAppImages(
   return selected;
 }
 
-/** Lists the images of working pods. Those that the node has, and that need no secret, come first. */
+/**
+ * Lists the images of running pods, of which a crashing one has pulled its image too. Those that the
+ * node has, and that need no secret, come first.
+ */
 function listAppImages(pods: readonly Pod[], node: NodeRef): AppImage[] {
   const rankOf = ({ spec }: Pod) =>
     2 * Number(hostnameOfNode([node], spec.nodeName ?? "") !== node.hostname) +
     Number(Boolean(spec.imagePullSecrets?.length));
   const all = pods
-    .filter(isPodReady)
+    .filter((pod) => isPodReady(pod) || pod.status?.phase === "Running")
     .sort((a, b) => rankOf(a) - rankOf(b))
     .flatMap(({ metadata: { namespace }, spec: { containers, imagePullSecrets = [] } }) => {
       const pullSecrets = imagePullSecrets.flatMap(({ name }) => name ?? []);

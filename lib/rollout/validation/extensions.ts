@@ -14,7 +14,8 @@ import { withoutAllowed } from "../health/faults.ts";
 import { isWaitingExtension } from "../model/conditions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import type { ConfiguredNode } from "../observe/observe.ts";
+import { missingDocumentConditions } from "../observe/extensions.ts";
+import { type ConfiguredNode, isObservedBroken } from "../observe/observe.ts";
 import { edit } from "../stop/remedy.ts";
 
 /** Refuses a new image whose NVIDIA extensions cannot work together. */
@@ -64,4 +65,27 @@ export function checkBootEnds(
   if (withImageSettings(active, node.machineConfig) !== active) return [];
   const message = `its next boot would not end: ${quoteFault(fault, [active])}`;
   return [refusal("unfinished-boot", message, ...adviseOnExtensions(waiting))];
+}
+
+/**
+ * Refuses a plain reboot of a working node whose extension waits for a document. The node would fail
+ * its verification, and stay cordoned. A reboot may end any other wait, such as that for a device.
+ */
+export function checkDocumentsExist(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  allow: readonly string[],
+): Finding[] {
+  if (isObservedBroken(machine)) return [];
+  const waiting = withoutAllowed(
+    machine.details?.conditions?.filter(isWaitingExtension) ?? [],
+    allow,
+  );
+  return missingDocumentConditions(node, waiting, machine.active).map(({ message }) =>
+    refusal(
+      "unfinished-boot",
+      `its next boot would not end: ${message}`,
+      ...adviseOnExtensions(waiting),
+    ),
+  );
 }

@@ -100,7 +100,8 @@ export async function awaitTestable(
     return findObstacles(results, change, allowedIn(context));
   });
   if (objections.length === 0) return known;
-  const remedies = remediesFor(context, objections);
+  const precedesEdits = change.kind === "upgrade" || change.kind === "kubernetes";
+  const remedies = remediesFor(context, objections, precedesEdits ? [editFirst] : []);
   throw new StopError({ code: "untestable", facts: factsOf(objections), remedies });
 }
 
@@ -274,7 +275,15 @@ const cures: Record<Obstacle | "failed", string> = {
   failed: "Fix the problem shown above, and run this again.",
 };
 
-function remediesFor({ overrides }: Context, objections: readonly Objection[]): Remedy[] {
+const editFirst = repair(
+  "If an edit of the machine config is the cure, apply it first, without the new version or schematic.",
+);
+
+function remediesFor(
+  { overrides }: Context,
+  objections: readonly Objection[],
+  others: readonly Remedy[] = [],
+): Remedy[] {
   const causes = objections.map((each) => (each.state === "blocked" ? each.obstacle : "failed"));
   const names = [...new Set(objections.map(({ override }) => override))];
   // A failure that only some nodes have is no lasting fact about the cluster.
@@ -282,7 +291,7 @@ function remediesFor({ overrides }: Context, objections: readonly Objection[]): 
   const bypass: Remedy[] = isLasting
     ? [{ action: "allow", names, in: "stack file", kept: overrides.allow }]
     : allowForRun(names, overrides.allow);
-  return [...[...new Set(causes)].map((cause) => repair(cures[cause])), ...bypass];
+  return [...[...new Set(causes)].map((cause) => repair(cures[cause])), ...others, ...bypass];
 }
 
 /** Warns that the rollout ends without these tests, because overrides have waived them. */
