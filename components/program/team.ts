@@ -20,11 +20,16 @@ import {
 import {
   digestFiles,
   type Finished,
+  type Following,
   finishedOf,
   finishedRecord,
   listUntried,
 } from "../../lib/operations/team/follows.ts";
-import { type InputFiles, listInputFiles } from "../../lib/operations/team/inputs.ts";
+import {
+  type InputFiles,
+  listInputFiles,
+  pausedFileTest,
+} from "../../lib/operations/team/inputs.ts";
 import { type RecordReader, readRecords } from "../../lib/operations/team/state.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import {
@@ -38,7 +43,7 @@ import { createsCluster, impactOf } from "../../lib/rollout/model/plan.ts";
 import { runningNodes } from "../../lib/rollout/observe/running.ts";
 import { allowedNamesOf } from "../../lib/rollout/plan/sources.ts";
 import { repair } from "../../lib/rollout/stop/remedy.ts";
-import { UserError } from "../../lib/util/errors.ts";
+import { attempt, UserError } from "../../lib/util/errors.ts";
 import { listFiles, runGit } from "../../lib/util/git.ts";
 import { oneLine } from "../../lib/util/lines.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -60,7 +65,7 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
   const versioned = listVersioned(inputs);
   const isFollowed = [...readLeaders(projectRoot).values()].includes(name);
   const none: RecordReader = () => undefined;
-  const ownState = versioned.length > 0 || follows ? startReading(name) : none;
+  const ownState = versioned.length > 0 || follows || isFollowed ? startReading(name) : none;
   const leaderState = follows ? startReading(follows) : none;
 
   return async (planned) => {
@@ -75,8 +80,9 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
     let finished: Finished | undefined;
     if (follows || isFollowed) {
       const own = read(finishedRecord);
-      finished = finishedOf(planned.stack, digestFiles(projectRoot, inputs.all), own);
-      const state = { own, finished, leader: await leaderState };
+      const files = digestFiles(projectRoot, inputs.all);
+      finished = finishedOf(planned.stack, files, own, pausedFileTest(projectRoot, cluster));
+      const state = { own, files, leader: await leaderState };
       if (follows) findings.push(...checkLeader(planned, inputs, follows, state));
     }
     const allowed = { allow: allowedNamesOf(planned), allowedForRun: planned.allowedForRun };
@@ -156,19 +162,29 @@ function checkCheckout(
   };
 }
 
+/** Reads what the leader declares in this checkout. */
+function readLeader(name: string, withReleases: boolean) {
+  const cluster = parseCluster(readSettingsOffline(`Pulumi.${name}.yaml`).settings);
+  return {
+    files: digestFiles(projectRoot, listInputFiles(projectRoot, cluster).all),
+    releases: withReleases ? readApps(projectRoot, cluster.apps).releases.map(releaseKeyOf) : [],
+  };
+}
+
 function checkLeader(
   { plan, declared, observed }: PlannedStack,
   inputs: InputFiles,
   name: string,
-  state: { own?: Finished; finished: Finished; leader: RecordReader | UserError },
+  state: { own?: Finished; files: Following["files"]; leader: RecordReader | UserError },
 ): Finding[] {
-  const cluster = parseCluster(readSettingsOffline(`Pulumi.${name}.yaml`).settings);
+  const leader = attempt(() => readLeader(name, plan.shown.releases.length > 0));
+  // If the leader's files are invalid, everything may be shared. A revert or a repair still passes.
+  const everything = { files: state.files, releases: plan.shown.releases.map((each) => each.name) };
   const running = runningNodes(declared, observed).map((each) => each.observedNode.talosVersion);
   const installed = plan.work.actions.filter((action) => impactOf(action) === "install");
-  const hasReleases = plan.shown.releases.length > 0;
   const untried = listUntried({
     plan,
-    files: state.finished.files,
+    files: state.files,
     isManifest: manifestTest(inputs),
     installs: declared.nodes
       .filter((node) => installed.some(({ hostname }) => hostname === node.hostname))
@@ -177,16 +193,22 @@ function checkLeader(
     createsWith: createsCluster(plan.work) ? declared.kubernetesVersion : undefined,
     own: state.own,
     leader: {
-      files: digestFiles(projectRoot, listInputFiles(projectRoot, cluster).all),
-      releases: hasReleases ? readApps(projectRoot, cluster.apps).releases.map(releaseKeyOf) : [],
+      ...(leader instanceof UserError ? everything : leader),
       finished: state.leader instanceof UserError ? undefined : state.leader(finishedRecord),
     },
   });
   if (untried.length === 0) return [];
 
-  const cause = state.leader instanceof UserError ? `. ${oneLine(state.leader.message)}` : "";
+  const cause = [
+    ...(state.leader instanceof UserError ? [state.leader.message] : []),
+    ...(leader instanceof UserError ? [`The files of ${name} are invalid: ${leader.message}`] : []),
+  ]
+    .map((text) => `. ${oneLine(text)}`)
+    .join("");
   const message = `${pulumi.getStack()} follows ${name}, which has not ended green with ${abbreviate(untried)}${cause}`;
-  const first = repair(`Apply the same files and versions to the stack ${name} first.`);
+  const first = repair(
+    `Apply the same files and versions to the stack ${name} first. Its paused nodes do not count.`,
+  );
   // A pull request is previewed before any stack has its changes, and has to save its plan.
   const isPreview = findUserCommand()?.subcommand === "preview";
   return [isPreview ? warning(message, first) : refusal("follows", message, first)];

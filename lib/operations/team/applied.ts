@@ -17,11 +17,11 @@ import { type Action, impactOf, type ShownChange } from "../../rollout/model/pla
 import { repair } from "../../rollout/stop/remedy.ts";
 import { runGit } from "../../util/git.ts";
 import { oneLine } from "../../util/lines.ts";
-import { exists, readText } from "../../util/reader.ts";
+import { exists } from "../../util/reader.ts";
 import { parseJson } from "../../util/stored.ts";
 import { abbreviate, sha256 } from "../../util/strings.ts";
 import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
-import { contentOf, type InputFiles } from "./inputs.ts";
+import { contentOf, type InputFiles, readInput } from "./inputs.ts";
 import type { RecordKind } from "./state.ts";
 
 /** The last edit of one setting. `key` and the values are digests, and "" is an absent value. */
@@ -136,7 +136,7 @@ export class Checkout {
     this.#patches = patches;
     this.#root = root;
     this.#key = key;
-    this.#settings = new Map(files.map((file) => [file, this.#parse(file, readText(root, file))]));
+    this.#settings = new Map(files.map((file) => [file, this.#parse(file, readInput(root, file))]));
   }
 
   /** Returns the record of a run that applies this checkout, and the files that it changes. */

@@ -12,11 +12,10 @@ import { talosVersionOf } from "../../config/node-versions.ts";
 import { findPrivateFiles } from "../../config/secrets/plaintext-files.ts";
 import { readProjectSettings } from "../../config/settings.ts";
 import type { Action, Plan } from "../../rollout/model/plan.ts";
-import { readText } from "../../util/reader.ts";
 import { redactValues } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
 import { sortKeys } from "../../util/values.ts";
-import { contentOf } from "./inputs.ts";
+import { contentOf, readInput } from "./inputs.ts";
 import type { RecordKind } from "./state.ts";
 
 const byName = z.record(z.string(), z.string());
@@ -24,13 +23,15 @@ const byName = z.record(z.string(), z.string());
 const finishedSchema = z.object({
   /** The digest of each file. */
   files: byName,
-  /** For each file that has changed, the digest to which a revert returns. "" if it was absent. */
+  /** For each file of the last change, the digest to which a revert returns. "" if it was absent. */
   before: byName,
   /** The versions of the nodes that are not paused. */
   talos: z.array(z.string()),
   kubernetes: z.string(),
   /** The chart's version, by `<namespace>/<release>`. */
   charts: byName,
+  /** The older versions that have ended green, by `Talos`, `Kubernetes` or `<namespace>/<release>`. */
+  earlier: z.record(z.string(), z.array(z.string())).optional(),
 });
 /** What a stack's last successful run has applied. */
 export type Finished = z.infer<typeof finishedSchema>;
@@ -46,7 +47,7 @@ export const finishedRecord: RecordKind<Finished> = {
 export function digestFiles(root: string, files: readonly string[]): Digests {
   const privateFiles = findPrivateFiles(root, [...files]);
   const digestOf = (file: string) => {
-    const json = JSON.stringify(sortKeys(contentOf(file, readText(root, file))));
+    const json = JSON.stringify(sortKeys(contentOf(file, readInput(root, file))));
     // The stacks share no key, so a slow hash has to protect a weak password in an ignored file.
     return privateFiles.includes(file)
       ? scryptSync(json, file, 8).toString("hex")
@@ -68,18 +69,25 @@ export function digestFiles(root: string, files: readonly string[]): Digests {
 const listChanged = (before: Digests, after: Digests) =>
   Object.keys({ ...before, ...after }).filter((file) => before[file] !== after[file]);
 
-/** Returns the record of a run that ends green. */
-export function finishedOf(stack: Stack, files: Digests, previous: Finished | undefined): Finished {
-  const before = { ...previous?.before };
-  for (const file of listChanged(previous?.files ?? files, files)) {
-    // To apply a reverted change again is no revert.
-    if (before[file] === (files[file] ?? "")) delete before[file];
-    else before[file] = previous?.files[file] ?? "";
-  }
+/**
+ * Returns the record of a run that ends green.
+ *
+ * @param isPaused - Whether only paused nodes get a file. The run does not try such a file.
+ */
+export function finishedOf(
+  stack: Stack,
+  digests: Digests,
+  previous: Finished | undefined,
+  isPaused: (file: string) => boolean = () => false,
+): Finished {
+  const files = Object.fromEntries([
+    ...Object.entries(digests).filter(([file]) => !isPaused(file)),
+    ...Object.entries(previous?.files ?? {}).filter(([file]) => isPaused(file)),
+  ]);
   const nodes = stack.nodes.filter(({ paused }) => !paused);
-  return {
+  const current = {
     files,
-    before,
+    before: previous ? revertsAfter(previous, files) : {},
     // Any setting can be a `secure:` value.
     ...redactValues({
       talos: [...new Set(nodes.map((node) => talosVersionOf(stack, node)))].sort(),
@@ -87,7 +95,40 @@ export function finishedOf(stack: Stack, files: Digests, previous: Finished | un
     }),
     charts: Object.fromEntries(stack.releases.map((each) => [releaseKeyOf(each), each.version])),
   };
+  const earlier = Object.entries(versionsOf(current))
+    .map(
+      ([name, versions]) => [name, listOlder(greenVersionsOf(previous, name), versions)] as const,
+    )
+    .filter(([, versions]) => versions.length > 0);
+  return { ...current, ...(earlier.length > 0 && { earlier: Object.fromEntries(earlier) }) };
 }
+
+/** Returns `before` for a run with these files. Only the last change can be reverted. */
+function revertsAfter(previous: Finished, files: Digests): Digests {
+  const changed = listChanged(previous.files, files);
+  if (changed.length === 0) return previous.before;
+  // To apply a reverted change again is no revert.
+  const edited = changed.filter((file) => previous.before[file] !== (files[file] ?? ""));
+  return Object.fromEntries(edited.map((file) => [file, previous.files[file] ?? ""]));
+}
+
+const versionsOf = ({ talos, kubernetes, charts }: Finished): Record<string, string[]> => ({
+  Talos: talos,
+  Kubernetes: [kubernetes],
+  ...Object.fromEntries(Object.entries(charts).map(([name, version]) => [name, [version]])),
+});
+
+/** Lists the versions with which a stack has ended green, and that it has not reverted. */
+const greenVersionsOf = (finished: Finished | undefined, name: string) =>
+  finished ? [...(finished.earlier?.[name] ?? []), ...(versionsOf(finished)[name] ?? [])] : [];
+
+const maxEarlierVersions = 20;
+
+const listOlder = (versions: readonly string[], current: readonly string[]) =>
+  [...new Set(versions)]
+    .filter((version) => semver.valid(version) && !current.includes(version))
+    .filter((version) => current.some((each) => semver.valid(each) && semver.lt(version, each)))
+    .slice(-maxEarlierVersions);
 
 /** What decides whether a run has to wait for its leader. */
 export interface Following {
@@ -134,7 +175,8 @@ export function listUntried(following: Following): string[] {
 }
 
 function listUntriedVersions({ plan, installs, createsWith, leader }: Following): string[] {
-  const { talos = [], kubernetes, charts = {} } = leader.finished ?? {};
+  const isTried = (name: string, version: string) =>
+    greenVersionsOf(leader.finished, name).includes(version);
   const { actions, kubernetesUpgrade: upgrade } = plan.work;
   const newTalos = actions.flatMap((action) =>
     action.type === "upgrade" && !action.isDowngrade && action.from !== action.to ? action.to : [],
@@ -144,12 +186,14 @@ function listUntriedVersions({ plan, installs, createsWith, leader }: Following)
     semver.valid(from) && semver.valid(to) ? semver.lte(to, from) : from === to;
   return [
     ...[...new Set([...newTalos, ...installs])]
-      .filter((version) => !talos.includes(version))
+      .filter((version) => !isTried("Talos", version))
       .map((version) => `Talos ${version}`),
-    ...(newKubernetes && newKubernetes !== kubernetes ? [`Kubernetes ${newKubernetes}`] : []),
+    ...(newKubernetes && !isTried("Kubernetes", newKubernetes)
+      ? [`Kubernetes ${newKubernetes}`]
+      : []),
     ...plan.shown.releases
       .filter(({ name, effect }) => effect !== "next-install" && leader.releases.includes(name))
-      .filter(({ name, from, to }) => !(from && goesBack(from, to)) && charts[name] !== to)
+      .filter(({ name, from, to }) => !(from && goesBack(from, to)) && !isTried(name, to))
       .map(({ name, to }) => `${name} ${to}`),
   ];
 }

@@ -6,7 +6,9 @@ import { findKustomization } from "../../config/apps/run-kustomize.ts";
 import { patchDirectoriesOf, patchFoldersOf } from "../../config/machines/patch-files.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { attempt, UserError } from "../../util/errors.ts";
-import { exists, isFolder, listTree, readText } from "../../util/reader.ts";
+import { isNeverInput } from "../../util/file-names.ts";
+import { isInside } from "../../util/git.ts";
+import { exists, isFolder, listTree, readBytes, readText } from "../../util/reader.ts";
 import { stringsIn, valueAt } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 
@@ -29,7 +31,7 @@ const isManifest = (file: string) =>
 export function listInputFiles(root: string, cluster: Cluster): InputFiles {
   const filesIn = (folder: string) =>
     (exists(join(root, folder)) ? listTree(root, folder) : [])
-      .filter((name) => !/(^|\/)\./.test(name))
+      .filter((name) => !isNeverInput(name))
       .map((name) => join(folder, name));
   const layers = [...new Set(cluster.nodes.flatMap(patchFoldersOf))];
   const patches = patchDirectoriesOf(cluster)
@@ -60,6 +62,25 @@ export function listInputFiles(root: string, cluster: Cluster): InputFiles {
   };
 }
 
+/** Returns a test of whether only paused nodes get a file. A patch may have been deleted. */
+export function pausedFileTest(root: string, cluster: Cluster): (file: string) => boolean {
+  const nodes = cluster.nodes.filter(({ paused }) => !paused);
+  if (nodes.length === cluster.nodes.length) return () => false;
+  const { all } = listInputFiles(root, cluster);
+  const { all: applied } = listInputFiles(root, { ...cluster, nodes });
+  const activeLayers = nodes.flatMap(patchFoldersOf);
+  const folders = cluster.nodes
+    .flatMap(patchFoldersOf)
+    .filter((layer) => !activeLayers.includes(layer))
+    .flatMap((layer) => patchDirectoriesOf(cluster).map((directory) => join(directory, layer)));
+  return (file) =>
+    !applied.includes(file) &&
+    (all.includes(file) || folders.some((folder) => isInside(folder, file)));
+}
+
+/** Reads a file for `contentOf`. It need not be text, because kustomize can embed any file. */
+export const readInput = (root: string, file: string) => readBytes(root, file).toString();
+
 /** Lists the kustomizations among some files, and all that they refer to, wherever that is. */
 function listIncluded(root: string, files: readonly string[]): string[] {
   const isKustomization = (file: string) =>
@@ -80,9 +101,10 @@ function listIncluded(root: string, files: readonly string[]): string[] {
 const maxParsedLength = 65_536;
 
 /** Returns a file's documents, so that comments and line endings do not count, or else its text. */
-export function contentOf(file: string, text: string): unknown[] {
+export function contentOf(file: string, saved: string): unknown[] {
+  const text = saved.replace(/^\uFEFF/, "").replace(/\r\n?/g, "\n");
   const isParsed = /\.(ya?ml|json)$/.test(file) && text.length <= maxParsedLength;
   const documents = isParsed && attempt(() => parseDocuments(file, text));
-  if (!documents || documents instanceof UserError) return [text.replace(/^\uFEFF|\r(?=\n)/g, "")];
+  if (!documents || documents instanceof UserError) return [text];
   return documents.flatMap(({ content }) => (content === null ? [] : [content]));
 }

@@ -15,29 +15,34 @@ vi.mock("../../../../lib/operations/team/state.ts", () => ({
 }));
 
 test.each([
-  ["pulumi up is refused", "up", [], [{ check: "follows" }]],
-  ["pulumi up goes on with the override", "up", ["check/follows"], []],
-  ["pulumi preview succeeds", "preview", [], []],
-])("before the leader has ended green, %s", async (_, subcommand, allowedForRun, refusals) => {
-  await pulumi.runtime.setMocks(
-    { newResource: vi.fn(), call: vi.fn() },
-    "phoebe",
-    "test",
-    true,
-    "ada",
-  );
-  vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
-  const cluster = parseCluster({
-    ...defaultSettings,
-    patches: "stacks/lab/patches",
-    follows: "lab",
-  });
-  const { plan } = await startTeamChecks(cluster)({
-    plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
-    stack: { ...cluster, releases: [], bundle: { certs: { os: { key: "key" } } } },
-    declared: { nodes: [], cluster },
-    observed: { nodes: new Map() },
-    allowedForRun,
-  } as unknown as PlannedStack);
-  expect(plan.prevented.refusals).toMatchObject(refusals);
-});
+  ["pulumi up is refused", "up", [], [{ check: "follows" }], "lab"],
+  ["pulumi up goes on with the override", "up", ["check/follows"], [], "lab"],
+  ["pulumi preview succeeds", "preview", [], [], "lab"],
+  ["its unreadable files give a refusal", "up", [], [{ check: "follows" }], "missing"],
+  ["its unreadable files leave the override", "up", ["check/follows"], [], "missing"],
+])(
+  "before the leader has ended green, %s",
+  async (_, subcommand, allowedForRun, refusals, follows) => {
+    await pulumi.runtime.setMocks(
+      { newResource: vi.fn(), call: vi.fn() },
+      "phoebe",
+      "test",
+      true,
+      "ada",
+    );
+    vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
+    const cluster = parseCluster({
+      ...defaultSettings,
+      patches: "stacks/lab/patches",
+      follows,
+    });
+    const { plan } = await startTeamChecks(cluster)({
+      plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
+      stack: { ...cluster, releases: [], bundle: { certs: { os: { key: "key" } } } },
+      declared: { nodes: [], cluster },
+      observed: { nodes: new Map() },
+      allowedForRun,
+    } as unknown as PlannedStack);
+    expect(plan.prevented.refusals).toMatchObject(refusals);
+  },
+);

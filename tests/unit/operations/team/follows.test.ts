@@ -1,3 +1,5 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { listLeaders } from "../../../../lib/config/follows.ts";
@@ -9,7 +11,7 @@ import {
   finishedOf,
   listUntried,
 } from "../../../../lib/operations/team/follows.ts";
-import { listInputFiles } from "../../../../lib/operations/team/inputs.ts";
+import { listInputFiles, pausedFileTest } from "../../../../lib/operations/team/inputs.ts";
 import type { Action } from "../../../../lib/rollout/model/plan.ts";
 import { defaultSettings, project, stackFile } from "../../../support/project.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
@@ -102,8 +104,59 @@ function untriedWith(changes: Partial<Following>): string[] {
   });
 }
 
+const stack = { ...parseCluster(defaultSettings), releases: [] } as unknown as Stack;
+
+test("deleting a file that an earlier change has added is no revert", () => {
+  const added = finishedOf(stack, { shared: "old", disk: "a" }, green);
+  const own = finishedOf(stack, { shared: "new", disk: "a" }, added);
+  const files = { shared: "new" };
+  expect(untriedWith({ own, files, ...leaderWith(files, own) })).toEqual(["disk"]);
+});
+
+test("a version counts after the leader has moved on, but not after it has gone back", () => {
+  const after = (...versions: string[]) =>
+    versions.reduce(
+      (previous, kubernetesVersion) =>
+        finishedOf({ ...stack, kubernetesVersion }, green.files, previous),
+      green,
+    );
+  const kubernetesUpgrade = { from: "v1.37.3", to: "v1.37.4", manifests: [] };
+  const plan = planWith({ work: { kubernetesUpgrade } });
+  const untriedAfter = (...versions: string[]) =>
+    untriedWith({ plan, ...leaderWith(green.files, after(...versions)) });
+  expect(untriedAfter("v1.37.4", "v1.38.0", "v1.38.1")).toEqual([]);
+  expect(untriedAfter("v1.37.4", "v1.37.3", "v1.38.0")).toEqual(["Kubernetes v1.37.4"]);
+  expect(after("v1.37.4", "v1.37.4")).toEqual(after("v1.37.4"));
+});
+
+test("a run has not tried the patches that only its paused nodes get", () => {
+  const nodes = defaultSettings.nodes.map((node) => ({ ...node, paused: node.role === "worker" }));
+  const root = project({ "patches/worker/edited.yaml": "a: 1", "patches/worker/new.yaml": "a: 1" });
+  const isPaused = pausedFileTest(root, parseCluster({ ...defaultSettings, nodes }));
+  const digests = (digest: string, ...names: string[]) =>
+    Object.fromEntries(names.map((name) => [`patches/${name}.yaml`, digest]));
+  const previous = digests("old", "global/time", "worker/edited", "worker/deleted");
+  const now = digests("new", "global/time", "worker/edited", "worker/new");
+  expect(finishedOf(stack, now, { ...green, files: previous }, isPaused).files).toEqual({
+    ...previous,
+    ...digests("new", "global/time"),
+  });
+});
+
+test("documentation is no input, and a file that kustomize embeds may be binary", () => {
+  const root = project({
+    "apps/README.md": "",
+    "apps/web/manifests/kustomization.yaml": "configMapGenerator: [{ files: [logo.png] }]",
+  });
+  for (const file of ["apps/diagram.png", "apps/web/manifests/logo.png"])
+    writeFileSync(join(root, file), Buffer.from([0x89, 0x50, 0xff]));
+  const { all } = listInputFiles(root, parseCluster(defaultSettings));
+  expect(Object.keys(digestFiles(root, all)).filter((file) => !file.endsWith(".yaml"))).toEqual([
+    "apps/web/manifests/logo.png",
+  ]);
+});
+
 test("to apply a reverted change again is no revert", () => {
-  const stack = { ...parseCluster(defaultSettings), releases: [] } as unknown as Stack;
   const changed = finishedOf(stack, { shared: "new" }, green);
   expect(changed.before).toEqual({ shared: "old" });
   expect(finishedOf(stack, green.files, changed).before).toEqual({});
