@@ -129,7 +129,8 @@ function addSchedule(
   windows: readonly MaintenanceWindow[],
 ): void {
   const entries = windows.map(({ start, timezone }) => ({
-    cron: start,
+    // tuppr accepts `?` for `*`, and GitHub does not.
+    cron: start.replaceAll("?", "*"),
     ...(timezone !== "UTC" && { timezone }),
   }));
   const schedule = [...new Map(entries.map((entry) => [JSON.stringify(entry), entry])).values()];

@@ -20,6 +20,10 @@ function everStarts(start: string, timezone: string): boolean {
   }
 }
 
+/** The library also knows `L`, `W`, `#` and 7 for Sunday. tuppr and GitHub's schedules do not. */
+const isStandard = (start: string) =>
+  /^[\d *?,/-]*$/.test(start.replace(/\b[a-z]{3}\b/gi, "")) && !/(?<!\/)\b7\b\S*$/.test(start);
+
 const cronError = 'expected a cron expression with five fields, such as "0 2 * * 6"';
 const durationError = "expected a duration such as 4h or 2h30m";
 
@@ -29,6 +33,7 @@ export const windowSchema = z.strictObject(
     start: z
       .string({ error: cronError })
       .refine((start) => everStarts(start, "UTC"), { error: cronError })
+      .refine(isStandard, { error: "expected standard cron: no L, W or #, and 0 for Sunday" })
       .describe("When the window opens, as a cron expression with five fields."),
     duration: z
       .string({ error: durationError })

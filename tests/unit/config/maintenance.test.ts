@@ -22,9 +22,16 @@ test.each([
   { start: "0 0 2 * * 6" },
   { start: "0 0 31 2 *" },
   { start: "@daily" },
+  { start: "0 2 L * *" },
+  { start: "0 2 * * 6#1" },
+  { start: "0 2 * * 5-7" },
   { duration: "0h" },
   { duration: "3" },
   { timezone: "Paris" },
 ])("a window with %j is invalid", (fields) => {
   expect(windowSchema.safeParse({ ...saturday, ...fields }).success).toBe(false);
+});
+
+test.each(["7 7 7 7 0", "*/7 1-5 ? JAN,jul SAT", "0 2 * * mon-wed"])("%s is valid", (start) => {
+  expect(windowSchema.safeParse({ ...saturday, start }).success).toBe(true);
 });
