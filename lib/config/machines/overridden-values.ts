@@ -5,7 +5,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import { isWithin } from "../../machine-config/lookup.ts";
+import { isWithin, pathOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
 import { kindInKey } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
@@ -70,6 +70,13 @@ const keyOf = (path: readonly string[]) => JSON.stringify(path);
 const withParents = (path: readonly string[]) =>
   path.map((_, index) => keyOf(path.slice(0, index + 1)));
 
+/** Returns the path of a kernel parameter in its document, which Talos prefers to the legacy key. */
+function preferredPathOf(path: readonly string[]): string[] | undefined {
+  const parent = path.slice(1, -1).join(".");
+  const name = (["sysctls", "sysfs"] as const).find((each) => pathOf(each, "legacy") === parent);
+  return name && [...pathOf(name, "document").split("."), ...path.slice(-1)];
+}
+
 /**
  * Reports each value that does not end up as the last directory that sets it says.
  *
@@ -87,17 +94,24 @@ export function findOverriddenValues(
     if (write.rank >= (intended.get(keyOf(write.path))?.rank ?? 0))
       intended.set(keyOf(write.path), write);
   }
+  // The deletion of a parent also removes the value.
+  const lastWriteTo = (path: readonly string[]) =>
+    writes[Math.max(-1, ...withParents(path).map((key) => last.get(key) ?? -1))];
   return [...intended.values()].flatMap(({ file, rank, path, value }) => {
-    // The deletion of a parent also removes the value.
-    const winner = writes[Math.max(...withParents(path).map((key) => last.get(key) ?? 0))] as Write;
+    const preferred = value === undefined ? undefined : lastWriteTo(preferredPathOf(path) ?? []);
+    const losesToDocument = preferred?.value !== undefined;
+    const winner = (losesToDocument ? preferred : lastWriteTo(path)) as Write;
     // Talos reads 1 and "1" alike wherever it expects a string.
     const isSame =
       isDeepStrictEqual(winner.value, value) ||
       (typeof value !== "object" && String(winner.value) === String(value));
     if (winner.rank >= rank || isSame) return [];
-    const detail =
-      `${winner.file} is applied later, and overrides ${path.filter(Boolean).join(".")}. ` +
-      "Move or rename one of the two files, so that the later directory's patch comes last";
+    const setting = path.filter(Boolean).join(".");
+    const detail = losesToDocument
+      ? `${winner.file} overrides ${setting}, because Talos prefers a ${winner.path[0]}. ` +
+        "Use that kind of document in both files"
+      : `${winner.file} is applied later, and overrides ${setting}. ` +
+        "Move or rename one of the two files, so that the later directory's patch comes last";
     return { path: file, detail };
   });
 }

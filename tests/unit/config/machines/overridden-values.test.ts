@@ -9,6 +9,8 @@ const mtu = (value: number) =>
   `machine: { network: { interfaces: [{ interface: eth0, mtu: ${value} }] } }`;
 const rule = (port: number) =>
   `{ apiVersion: v1alpha1, kind: NetworkRuleConfig, name: a, portSelector: { ports: [${port}] } }`;
+const sysctlDocument =
+  "{ apiVersion: v1alpha1, kind: SysctlConfig, params: { vm.swappiness: 10 } }";
 const deletion = "machine: { sysctls: { $patch: delete } }";
 const cluster = parseCluster({ ...defaultSettings, patches: ["shared", "own"] });
 const read = (files: Record<string, string>) => () =>
@@ -18,6 +20,7 @@ test.each([
   ["a later name", "global/z.yaml", sysctl("10"), sysctl("1")],
   ["a later folder", "worker/a.yaml", sysctl("10"), sysctl("1")],
   ["a deletion", "global/z.yaml", deletion, sysctl("1")],
+  ["a document, which Talos prefers", "global/a.yaml", sysctlDocument, sysctl("1")],
   ["a list that Talos replaces", "global/z.yaml", subnet("10.1.0.0/16"), subnet("10.2.0.0/16")],
   ["such a list in a named document", "global/z.yaml", rule(80), rule(443)],
   ["a merged list item", "global/z.yaml", mtu(1500), mtu(9000)],
@@ -29,6 +32,10 @@ test.each([
 
 test.each<[string, Record<string, string>]>([
   ["comes last", { "shared/global/a.yaml": sysctl("10"), "own/global/m.yaml": sysctl("1") }],
+  [
+    "has the legacy key",
+    { "shared/global/z.yaml": sysctl("1"), "own/global/m.yaml": sysctlDocument },
+  ],
   ["agrees", { "shared/global/z.yaml": sysctl('"1"'), "own/global/m.yaml": sysctl("1") }],
   [
     "is appended to",
