@@ -17,6 +17,22 @@ const variableFiles = [".env", ".env.*", "*.env", ".envrc", ".envrc.*", "{.,}mis
 /** Captures the name in `${NAME}`, `$NAME`, and in a template's `.Env.NAME` or `env "NAME"`. */
 const variableUse = /(?:(?<!\$)\$\{?|\b(?:ENV|[Ee]nv)[.( ]+["']?)([A-Za-z_]\w*)/g;
 
+/** Captures a name and its value, which is in double quotes, in single quotes or one word. */
+const assignment =
+  /(?<![^\s;])(\w+)(?:=|: +)(?:"((?:\\.|[^"\\])*)"|'([^']*)'|([^\s;]+))(?![^\s;])/g;
+
+/**
+ * Lists the assignments as a shell or a task runner reads them. Unlike `parseEnv`, those keep a `#`
+ * in a word, and know `\"` and `export A=1 B=2;`. A variable may have several values, as in an `if`.
+ */
+const listAssignments = (text: string) =>
+  [...text.replace(/^\s*#.*/gm, "").matchAll(assignment)].map(
+    ([, name = "", double, single, word]): [string, string | undefined] => [
+      name,
+      double?.replace(/\\(["\\$`])/g, "$1") ?? single ?? word,
+    ],
+  );
+
 /**
  * Lists the private values of the variables that the old files use. They come from the files that
  * git ignores in and above the old files' folders, and from this process's environment.
@@ -48,9 +64,18 @@ export function readPrivateVariables(
     }));
   const readable = found.filter(({ isPrivate }) => !isPrivate).map(({ text }) => text);
   const isInGit = hasWordsFrom(() => [...readable, ...files.values()].join("\n"));
-  const sources = found.filter(({ isPrivate }) => isPrivate).map(({ text }) => parseEnv(text));
-  const values = [...sources, process.env]
-    .flatMap((variables) => names.flatMap((name) => variables[name] ?? []))
+  const sources = found.filter(({ isPrivate }) => isPrivate).map(({ text }) => text);
+  const assigned = [...sources.map(parseEnv), process.env]
+    .flatMap((variables) => Object.entries(variables))
+    .concat(sources.flatMap(listAssignments));
+  const used = new Set(names);
+  // A value may use further variables. A Set also iterates over those that are added meanwhile.
+  const valuesOf = (name: string) =>
+    assigned.flatMap(([each, value]) => (each === name && value) || []);
+  for (const name of used)
+    for (const [, inner = ""] of valuesOf(name).join(" ").matchAll(variableUse)) used.add(inner);
+  const values = [...used]
+    .flatMap(valuesOf)
     .filter((value): boolean => !isReference(value))
     // One variable may hold a list.
     .flatMap((value) => [value, ...value.split(/\s*[,[\]"']+\s*/)]);

@@ -20,6 +20,18 @@ test.each([
   expect(valuesWith({ [file]: text })).toEqual(["203.0.113.77"]);
 });
 
+test.each([
+  ["HOME_IP=abc#defgh\n", "abc#defgh"],
+  ['HOME_IP="ab\\"cdefgh"\n', 'ab"cdefgh'],
+  ["export\tHOME_IP=203.0.113.77\n", "203.0.113.77"],
+  ["export OTHER=1 HOME_IP=203.0.113.77;\n", "203.0.113.77"],
+  ["HOME_IP: 203.0.113.77\n", "203.0.113.77"],
+  ["if a; then\n  HOME_IP=203.0.113.77\nelse\n  HOME_IP=203.0.113.78\nfi\n", "203.0.113.77"],
+  ["DOMAIN=private.example\nSANS=k8s.$DOMAIN\n", "private.example"],
+])("the ignored file %j makes %s private", (text, value) => {
+  expect(valuesWith({ ".envrc": text })).toContain(value);
+});
+
 test("each item of a list is private", () => {
   expect(valuesWith({ ".env": "SANS=a.example, b.example" })).toContain("b.example");
 });
