@@ -24,7 +24,8 @@ function readConfig(file: string, option: string): unknown {
  */
 export function readTalosconfigFile(file: string): Credentials {
   const content = readConfig(file, "--talosconfig");
-  const context = String(valueAt(content, "context"));
+  const context = String(valueAt(content, "context") ?? "");
+  if (!context) throw new UserError(`${file} is not a talosconfig, or it has no current context.`);
   const { ca, crt, key } = (valueAt(content, "contexts", context) ?? {}) as Partial<Credentials>;
   if (!ca || !crt || !key)
     throw new UserError(`The context ${context} in ${file} has no client certificate.`);
@@ -40,12 +41,17 @@ export function readKubeconfigFile(file: string): KubernetesLogin {
   const content = readConfig(file, "--kubeconfig");
   const entry = (kind: string, name: unknown) => {
     const list = [valueAt(content, `${kind}s`)].flat();
-    return valueAt(
-      list.find((each) => valueAt(each, "name") === name),
-      kind,
-    );
+    const found = list.find((each) => valueAt(each, "name") === name);
+    if (name && !found) throw new UserError(`${file} has no ${kind} with the name ${name}.`);
+    return valueAt(found, kind);
   };
   const name = valueAt(content, "current-context");
+  if (!name) {
+    throw new UserError(
+      `${file} is not a kubeconfig, or it has no current context.\n` +
+        "Select one with kubectl config use-context.",
+    );
+  }
   const [cluster, user] = ["cluster", "user"].map((kind) =>
     entry(kind, valueAt(entry("context", name), kind)),
   );

@@ -29,6 +29,7 @@ import {
   expandHelmfile,
   inSequence,
   isHelmfile,
+  isNamedLikeHelmfile,
   parseHelmfile,
 } from "./helmfile.ts";
 
@@ -235,6 +236,10 @@ class Discovery {
         .filter(([path, text]) => isWanted(path.slice(gitRoot.length), text))
         .map(([path]) => path.slice(gitRoot.length))
         .map((file) => gitRoot + (/^.*\/bootstrap(?=\/)/.exec(file)?.[0] ?? dirname(file)));
+
+    const isNamed = (path: string) => isNamedLikeHelmfile(path.slice(gitRoot.length));
+    for (const { message } of this.#repository.undecodableAmong(isNamed))
+      this.#omissions.push(`A helmfile is left out: ${message}`);
 
     const withHelmfile = foldersOf(isHelmfile);
     const folders =

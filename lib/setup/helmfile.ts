@@ -32,9 +32,12 @@ export interface BootstrapEntry {
   readonly chart?: { chart: string; version?: string; repository: string };
 }
 
+/** Whether a file has the name of a helmfile, or is in a folder of helmfiles. */
+export const isNamedLikeHelmfile = (file: string) => /helmfile.*\.ya?ml(\.gotmpl)?$/.test(file);
+
 /** Whether a file is a helmfile with releases, or with other helmfiles. */
 export const isHelmfile = (file: string, text: string) =>
-  /helmfile.*\.ya?ml(\.gotmpl)?$/.test(file) && /^(releases|helmfiles):/m.test(text);
+  isNamedLikeHelmfile(file) && /^(releases|helmfiles):/m.test(text);
 
 /** Parses a helmfile without running its templates, which can execute commands. */
 function parseOutline({ texts }: Repository, path: string): unknown[] {

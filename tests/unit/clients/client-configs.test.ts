@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { readKubeconfigFile } from "../../../lib/clients/client-configs.ts";
+import { readKubeconfigFile, readTalosconfigFile } from "../../../lib/clients/client-configs.ts";
 import { createCa, pemOf } from "../../support/certificates.ts";
 import { project } from "../../support/project.ts";
 
@@ -29,4 +29,12 @@ test.each([
   [{ "client-certificate-data": "!", "client-key-data": "!" }, "damaged"],
 ])("the user %j is refused", (user, message) => {
   expect(() => read(user)).toThrow(message);
+});
+
+test.each([
+  ["", readKubeconfigFile, "no current context"],
+  ["current-context: gone", readKubeconfigFile, "no context with the name gone"],
+  ["current-context: a", readTalosconfigFile, "not a talosconfig"],
+])("the file %j is refused with its cause", (config, readFile, message) => {
+  expect(() => readFile(join(project({ config }), "config"))).toThrow(message);
 });

@@ -3,6 +3,8 @@
  * HelmRelease tools/greeter, in the folder `app`. All HelmReleases use chart version 1.2.3.
  */
 
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { identityOf, releaseKeyOf } from "../../../lib/config/apps/types.ts";
@@ -65,6 +67,15 @@ test("the releases and their order come from a helmfile, and versions stay in Fl
   expect(files.join()).not.toContain("1.2.3");
   expect(notes).toEqual([expect.stringContaining("4 of 4")]);
 });
+
+test.each(["helmfile.yaml", "helmfile.yaml.gotmpl"])(
+  "a %s that is not UTF-8 is reported",
+  (name) => {
+    const root = fluxProject(repositoryFiles);
+    writeFileSync(join(root, name), "# Zürich\nreleases: [{ name: a }]\n", "latin1");
+    expect(fluxApps(root, "home").notes.join()).toContain(`${name} is not valid UTF-8`);
+  },
+);
 
 test("a hook that applies a URL is reported with that URL", () => {
   const [file, url] = [

@@ -53,7 +53,7 @@ export class Repository {
     this.#texts ??= new Map(
       this.#listPaths().flatMap((path) => {
         const text = attempt(() => readText(this.projectRoot, path));
-        if (text instanceof EncodingError && isYaml(path)) this.#undecodable.set(path, text);
+        if (text instanceof EncodingError) this.#undecodable.set(path, text);
         // Most files have nothing to do with the stack, so one that cannot be read is skipped.
         return text instanceof UserError ? [] : [[path, text] as const];
       }),
@@ -63,7 +63,12 @@ export class Repository {
 
   /** The errors of the YAML files that `texts` has skipped, because they are not UTF-8. */
   get undecodable(): EncodingError[] {
-    return [...this.#undecodable.values()];
+    return this.undecodableAmong(isYaml);
+  }
+
+  /** Like `undecodable`, for the files and templates whose paths pass a test. */
+  undecodableAmong(isWanted: (path: string) => boolean): EncodingError[] {
+    return [...this.#undecodable].filter(([path]) => isWanted(path)).map(([, error]) => error);
   }
 
   #listPaths(): string[] {
