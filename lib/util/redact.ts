@@ -131,14 +131,20 @@ export function truncate(text: string, maxLength: number): string {
   return filtered.length > maxLength ? `${filtered.slice(0, maxLength - 1)}…` : filtered;
 }
 
-/** These are set for a saved plan, and in a job of phoebe, GitHub, Forgejo, GitLab or Woodpecker. */
+/** These are set for a saved plan, and in a job. */
 const publishingVariables = [
   ...["PHOEBE_SAVE_PLAN", "PHOEBE_SAVE_ENDING"],
-  ...["GITHUB_RUN_ID", "CI_JOB_ID", "CI_PIPELINE_NUMBER"],
+  ...["CI", "PULUMI_CI_SYSTEM", "GITHUB_RUN_ID", "CI_JOB_ID", "CI_PIPELINE_NUMBER"],
+  // Jenkins and TeamCity, Azure Pipelines, CodeBuild, Bamboo and GoCD need not set `CI`.
+  ...["BUILD_NUMBER", "TF_BUILD", "CODEBUILD_BUILD_ID", "bamboo_buildKey", "GO_PIPELINE_NAME"],
 ];
 
 /** Whether this run's output is saved for others to read, as in a job's log or a comment. */
-export const isPublished = (): boolean => publishingVariables.some((name) => process.env[name]);
+export function isPublished(): boolean {
+  const isSet = (name: string) => !["", "false"].includes(process.env[name] ?? "");
+  // A job of Tekton or Argo Workflows is only a pod without a terminal.
+  return publishingVariables.some(isSet) || (isSet("KUBERNETES_SERVICE_HOST") && !isSet("TERM"));
+}
 
 /**
  * Returns what an app has printed, unless this run's output is published. Such a text may hold the

@@ -1,8 +1,8 @@
 /** The tests that play many scenarios play only a sample by default, to keep `npm test` short. */
-const { CI, npm_lifecycle_event: script } = process.env;
+const { CI, TEST_IN_CI, npm_lifecycle_event: script } = process.env;
 
 /** Whether every scenario is played. */
-export const isFullRun = Boolean(CI) || script === "test:coverage";
+export const isFullRun = Boolean(CI || TEST_IN_CI) || script === "test:coverage";
 
 /** One in this many scenarios is played. */
 export const sampleInterval = isFullRun ? 1 : 10;

@@ -23,7 +23,16 @@ test("a terminal shows an extension's output", async () => {
   expect(await errorOf("ext-vpn")).toContain("0a1b2c");
 });
 
-test.each(["PHOEBE_SAVE_PLAN", "PHOEBE_SAVE_ENDING", "GITHUB_RUN_ID"])(
+test.each([
+  ["", false],
+  ["xterm", true],
+])("in a pod with TERM=%s, an extension's output is shown: %s", async (terminal, isShown) => {
+  vi.stubEnv("KUBERNETES_SERVICE_HOST", "192.0.2.1");
+  vi.stubEnv("TERM", terminal);
+  expect((await errorOf("ext-vpn"))?.includes("0a1b2c")).toBe(isShown);
+});
+
+test.each(["PHOEBE_SAVE_PLAN", "PHOEBE_SAVE_ENDING", "GITHUB_RUN_ID", "CI", "BUILD_NUMBER"])(
   "with %s, only the output of Talos's own services is shown",
   async (variable) => {
     vi.stubEnv(variable, "1");
