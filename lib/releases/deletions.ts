@@ -9,6 +9,7 @@ import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { RetryableError } from "../util/errors.ts";
 import type { ApiReader } from "./api.ts";
 import type { Crd } from "./crd-pruning.ts";
+import type { ObjectChange } from "./diff.ts";
 import { findObject, isBuiltIn, isCrd, type LiveManifest } from "./objects.ts";
 
 /** What would become of the data behind an object. */
@@ -112,9 +113,12 @@ async function ownsClaims(api: ApiReader, live: LiveManifest): Promise<boolean> 
  */
 export async function findScaleDownLoss(
   api: ApiReader,
-  object: KubernetesObject,
+  change: ObjectChange,
 ): Promise<DeletionVerdict | undefined> {
-  const replicas = fieldAt(object, "spec.replicas");
+  const { object } = change;
+  const hadReplicas = "before" in change && fieldAt(change.before, "spec.replicas") !== undefined;
+  // If a chart drops the field, as for an autoscaler, Helm removes it, and it defaults to 1.
+  const replicas = fieldAt(object, "spec.replicas") ?? (hadReplicas ? 1 : undefined);
   if (fieldAt(object, `${retentionPolicy}.whenScaled`) !== "Delete") return undefined;
   const readReplicas = async () => {
     const { live } = (await findObject(api, object)) ?? {};

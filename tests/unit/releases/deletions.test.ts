@@ -78,8 +78,9 @@ test.each([
   [2, "Delete", "loses data"],
   [3, "Delete", "passes"],
   [2, "Retain", "passes"],
-])("going from 3 replicas to %i with whenScaled: %s %s", async (count, whenScaled, expected) => {
-  const withReplicas = (replicas: number) =>
+  [undefined, "Delete", "loses data"],
+])("going from 3 replicas to %s with whenScaled: %s %s", async (count, whenScaled, expected) => {
+  const withReplicas = (replicas?: number) =>
     objectOf("apps/v1/StatefulSet", { replicas, ...retention({ whenScaled }) });
   const change = { type: "changes", before: withReplicas(3), object: withReplicas(count) } as const;
   expect((await judgeObjectChange(apiWith(change.before), change)).type).toBe(expected);
