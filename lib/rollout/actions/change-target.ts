@@ -39,8 +39,10 @@ export interface ChangeTarget {
   readonly otherRepairs?: OtherRepairs;
 }
 
-/** The nodes that the `repair` step has not finished. */
+/** The other nodes of the `repair` step. */
 export interface OtherRepairs {
+  /** The nodes that come earlier in the step, and whose repair is a reboot or an upgrade. */
+  readonly rebooted: readonly NodeRef[];
   /** The hostnames of the nodes that the run has yet to revert or fix. */
   readonly next: readonly string[];
   /** The nodes whose verdict is postponed. */

@@ -69,7 +69,11 @@ export async function repairNodes(
     if (repair === reinstalls[0]) await reinstallAll();
     // A repair without an impact, such as a mere verification, cannot fix another node's fault.
     const later = repairs.slice(index + 1).filter(({ impact }) => impact !== "none");
+    const rebooted = repairs
+      .slice(0, index)
+      .filter(({ impact }) => impact === "reboot" || impact === "upgrade");
     const otherRepairs = {
+      rebooted: rebooted.map(({ node }) => node),
       next: [...later.map(({ node }) => node.hostname), ...toDowngrade],
       postponed: [...postponed].map(({ node }) => node),
     };

@@ -28,7 +28,7 @@ const maxFailedReads = 3;
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
-  if (scope.lacksDrivers) await assertStorageIsChecked(context, scope.reboots, waysToUpdate);
+  await assertStorageIsChecked(context, scope.uncheckedReboots ?? [], waysToUpdate);
   const trendsOf = trendTracker();
   const deadline = context.clock.now() + 2 * context.cluster.storageTimeoutSeconds;
   let failedReads = 0;

@@ -37,7 +37,9 @@ export function preflightScopeOf(
   const losesQuorum = members.length === 2 && members.some((name) => rebooted.includes(name));
   return {
     reboots: refsOf(rebooted),
-    ...(lacksDrivers(sources, rebooted) && { lacksDrivers: true }),
+    ...(lacksDrivers(sources, changes) && {
+      uncheckedReboots: refsOf(hostnamesOf(changes.actions.filter(reboots))),
+    }),
     ...(losesQuorum && { twoMembers: etcd.source }),
     absent: refsOf(absent),
     ...(changes.kubernetesUpgrade && { upgradesKubernetes: true }),
@@ -46,17 +48,22 @@ export function preflightScopeOf(
 
 /**
  * Whether several members reboot although the storage drivers are unknown, as when the run first
- * has to repair the Kubernetes API. A `skip/lease` entry is for reboots without that API.
+ * has to repair the Kubernetes API. A `skip/lease` entry is for reboots without that API. If only
+ * repairs reboot, each of them checks the drivers itself (actions/change.ts).
  */
 function lacksDrivers(
   { observed, workFacts, allowedForRun }: PlanSources,
-  rebooted: readonly string[],
+  { actions }: Changes,
 ): boolean {
-  const skips = skipsIn(allowedForRun).filter(({ gate }) => gate === "lease");
-  const members = [...new Set(rebooted)].filter(
-    (name) => mayHaveJoined(observed.nodes.get(name)) && !hostnamesOf(skips).includes(name),
+  const skips = hostnamesOf(skipsIn(allowedForRun).filter(({ gate }) => gate === "lease"));
+  const counted = actions
+    .filter((action) => reboots(action) && mayHaveJoined(observed.nodes.get(action.hostname)))
+    .filter(({ phase, hostname }) => phase === "repair" || !skips.includes(hostname));
+  return (
+    new Set(hostnamesOf(counted)).size > 1 &&
+    counted.some(({ phase }) => phase !== "repair") &&
+    !Array.isArray(workFacts?.drivers)
   );
-  return members.length > 1 && !Array.isArray(workFacts?.drivers);
 }
 
 /**

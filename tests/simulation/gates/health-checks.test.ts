@@ -10,6 +10,7 @@ import { type Setup, Simulation } from "../simulation.ts";
 import { answerOf, declaredNode, ignoreCalls, outcomeOf, rowsOf } from "../support/decisions.ts";
 import {
   advisedSkips,
+  afterPlanning,
   converge,
   disruptionsOf,
   expectStopped,
@@ -201,6 +202,27 @@ describe("a storage driver", () => {
     rewriteApi(/persistentvolumes/, throwing(new ApiError(500, "too slow")));
     expectStopped(await sim.up(), /too slow/);
   });
+
+  test.each([[["w1"]], [["w1", "w2"]]])(
+    "that the plan could not read counts the repairs of %j as reboots",
+    async (broken) => {
+      const sim = await withDriver("new.example.com");
+      sim.injectUntil("reboot w1", "kubeletDown", "w1");
+      const repair = broken.includes("w2") ? sim.inject("kubeletDown", "w2") : () => {};
+      sim.wait(120);
+      let isPlanned = false;
+      afterPlanning(sim, () => (isPlanned = true));
+      rewriteApi(/persistentvolumes$/, (answer) => {
+        if (!isPlanned) throw new ApiError(500, "too slow");
+        return answer;
+      });
+      const run = await sim.up();
+      expect(run.error).toContain("[unchecked-storage]");
+      expect(disruptionsOf(run).filter((each) => each.startsWith("reboot"))).toEqual(["reboot w1"]);
+      sim.after("reboot w2", repair);
+      await converge(sim);
+    },
+  );
 
   test("is not looked for in a preview without work", async () => {
     const sim = await withCheck();
