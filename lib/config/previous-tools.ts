@@ -38,12 +38,19 @@ function readKey(root: string, path: string, key: string): string | undefined {
  * cluster. If a file's name for its cluster is a variable or encrypted, the file counts if it is in
  * the project's folder, or is the only one in the repository. Templates count only if no other file
  * does.
+ *
+ * @param among - Which files to search outside the project's folder. Ignored files take longer.
  */
-export function findMainFiles(root: string, clusterName: string): string[] {
+export function findMainFiles(
+  root: string,
+  clusterName: string,
+  among: "unignored" | "all" = "unignored",
+): string[] {
   const gitRoot = findGitRoot(root);
   const here = globSync(mainFiles, { cwd: root }).map((name) => join(root, name));
   const patterns = mainFiles.map((name) => `:(glob)**/${name}`);
-  const all = listFiles(gitRoot, "--cached", "--others", "--exclude-standard", "--", ...patterns);
+  const exclusion = among === "all" ? "--exclude=node_modules" : "--exclude-standard";
+  const all = listFiles(gitRoot, "--cached", "--others", exclusion, "--", ...patterns);
   const found = [...new Set([...here, ...all.map((path) => join(gitRoot, path))])];
   const isOfCluster = (path: string, _: number, alike: readonly string[]) => {
     const name = readKey(root, path, "clusterName") ?? "";

@@ -131,6 +131,8 @@ export function decodeText(name: string, bytes: Uint8Array): string {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes).replace(/\r\n?/g, "\n");
   } catch {
+    if (Buffer.from(bytes).indexOf("\0GITCRYPT\0") === 0)
+      throw new EncodingError(name, "is locked by git-crypt. Run git-crypt unlock");
     throw new EncodingError(name, "is not valid UTF-8. Save it as UTF-8");
   }
 }

@@ -4,7 +4,14 @@ import { existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { shellPath } from "../../util/command-line.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
-import { findGitRoot, isIgnored, isInRepository, listFiles, runGit } from "../../util/git.ts";
+import {
+  findGitRoot,
+  isIgnored,
+  isInRepository,
+  listFiles,
+  listFilteredFiles,
+  runGit,
+} from "../../util/git.ts";
 
 /** Why git might commit a file. `path` has no symbolic links. */
 type CommitRisk = { readonly path: string } & (
@@ -43,6 +50,7 @@ export function findCommitRisk(file: string): CommitRisk | undefined {
 export function isPrivateFile(root: string, file: string): boolean {
   const risk = findCommitRisk(resolve(root, file));
   if (!risk || risk.type === "unknown") return true;
+  if (listFilteredFiles(root).includes(risk.path)) return true;
   // An ignored folder may be the clone of another repository, which tracks the file.
   return isIgnored(findGitRoot(resolve(root)), risk.path);
 }
@@ -56,6 +64,7 @@ export function isPrivateFile(root: string, file: string): boolean {
 export function findPrivateFiles(root: string, files: readonly string[]): string[] {
   const gitRoot = realpathSync.native(findGitRoot(resolve(root)));
   const tracked = new Set(listFiles(gitRoot).map((name) => join(gitRoot, name)));
+  for (const path of listFilteredFiles(root)) tracked.delete(path);
   return files.filter((file) => {
     const path = resolve(root, file);
     return existsSync(path) && !tracked.has(realpathSync.native(path)) && isPrivateFile(root, file);

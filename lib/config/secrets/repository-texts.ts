@@ -4,7 +4,7 @@
  * Texts are compared word by word, because talosctl and Helm quote, fold and combine what the files
  * say. A text with one unknown word is unknown, so a mismatch only hides a text.
  */
-import { findGitRoot, isInRepository, runGit } from "../../util/git.ts";
+import { filterAttributesIn, findGitRoot, isInRepository, runGit } from "../../util/git.ts";
 import { memoize } from "../../util/memoize.ts";
 
 export type TextTest = (text: string) => boolean;
@@ -13,7 +13,7 @@ export type TextTest = (text: string) => boolean;
 export interface RepositoryTexts {
   /** Whether the current commit, or a recent commit of any branch, has a text in a YAML file. */
   readonly isCommitted: TextTest;
-  /** Whether the working tree has a text, in files that git does not ignore. */
+  /** Whether the working tree has a text, in files that git neither ignores nor encrypts. */
   readonly isInWorkingTree: TextTest;
 }
 
@@ -64,15 +64,15 @@ export function repositoryTextsOf(root: string, generated: string): RepositoryTe
   if (!isInRepository(root))
     return { isCommitted: hasWordsFrom(ofTalos), isInWorkingTree: () => true };
   const committed = grep("--recurse-submodules", "HEAD", ...yaml);
-  const unignored = ["--no-recurse-submodules", "--untracked"];
+  const unignored =
+    (...paths: string[]) =>
+    () => {
+      const filtered = filterAttributesIn(root).map((each) => `:(exclude,attr:${each})`);
+      return grep("--no-recurse-submodules", "--untracked", ...paths, ...filtered)();
+    };
   return {
     isCommitted: hasWordsFrom(ofTalos, committed, history),
     // A kustomization can read files of any type. The second source covers submodules.
-    isInWorkingTree: hasWordsFrom(
-      ofTalos,
-      grep(...unignored, ...yaml),
-      committed,
-      grep(...unignored),
-    ),
+    isInWorkingTree: hasWordsFrom(ofTalos, unignored(...yaml), committed, unignored("--", ".")),
   };
 }

@@ -1,5 +1,5 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { existsSync, globSync, lstatSync, readdirSync, statSync } from "node:fs";
+import { existsSync, globSync, lstatSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { generatedTag } from "../../config/machines/overridden-values.ts";
@@ -11,7 +11,7 @@ import {
 import { attempt, UserError } from "../../util/errors.ts";
 import { isNeverInput } from "../../util/file-names.ts";
 import { explainFailure } from "../../util/files.ts";
-import { isIgnored, isInside } from "../../util/git.ts";
+import { isIgnored, isInside, listFilteredFiles } from "../../util/git.ts";
 import { exists, listTree, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
@@ -31,7 +31,8 @@ const isDirectory = (path: string) => existsSync(path) && statSync(path).isDirec
  * @param used - The paths that the project's stacks name.
  */
 export function findOldFiles(root: string, clusterName: string, used: readonly string[]): string[] {
-  const mainFiles = findMainFiles(root, clusterName);
+  const unignored = findMainFiles(root, clusterName);
+  const mainFiles = unignored.length > 0 ? unignored : findMainFiles(root, clusterName, "all");
   const beside = [root, ...mainFiles.map(dirname)].flatMap((cwd) =>
     globSync(companions, { cwd }).map((name) => join(cwd, name)),
   );
@@ -93,7 +94,8 @@ function patchFilesIn(path: string): string[] {
  * Returns the YAML files that an import may copy into the stack `name`, by their path from the
  * project. First come the stack's own files that the user has commented, and then the old files.
  * Files outside the project are only searched if there are no old files, and those of another
- * cluster's `talconfig.yaml` or `topf.yaml` never. A link to an ignored file is left out.
+ * cluster's `talconfig.yaml` or `topf.yaml` never. A link to an ignored file is left out, and so is
+ * a file that a filter such as git-crypt protects.
  */
 export function listReusableFiles(
   { projectRoot: root, texts }: Repository,
@@ -102,8 +104,9 @@ export function listReusableFiles(
 ): Map<string, string> {
   const linksToIgnored = (path: string) =>
     lstatSync(path).isSymbolicLink() && isIgnored(root, resolveInRepository(root, path));
+  const filtered = new Set(listFilteredFiles(root));
   const files = [...texts]
-    .filter(([path]) => !linksToIgnored(path))
+    .filter(([path]) => !linksToIgnored(path) && !filtered.has(realpathSync.native(path)))
     .map(([path, text]) => [relative(root, path), text] as const);
   const own = files.filter(
     ([path, text]) =>

@@ -8,14 +8,15 @@ import { mainFiles } from "../../config/previous-tools.ts";
 import { pairValues } from "../../config/secrets/bundle.ts";
 import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
+import { hasWordsFrom } from "../../config/secrets/repository-texts.ts";
 import { attempt, UserError } from "../../util/errors.ts";
-import { listFiles } from "../../util/git.ts";
+import { listFiles, listFilteredFiles } from "../../util/git.ts";
 import { exists, readExternalText } from "../../util/reader.ts";
 import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong, listOldInputs } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { withoutExpressions } from "./talconfig.ts";
+import { freeTextsIn, withoutExpressions } from "./talconfig.ts";
 import { readPrivateVariables } from "./variables.ts";
 
 /** A file whose values cannot be read in git. */
@@ -41,8 +42,8 @@ const mayBePatch = (text: string) =>
 
 /**
  * Reads the SOPS files among the files in which the import looks for patches, those old files that
- * git does not have, and the variables that the old files use. The cluster's own secrets are left
- * out, because the import recognizes those anyway.
+ * git does not have, the patches that a filter such as git-crypt protects, and the variables that
+ * the old files use. The cluster's own secrets are left out, because the import recognizes those.
  *
  * @param files - The result of `listReusableFiles`.
  * @param further - The absolute paths of further SOPS files.
@@ -58,14 +59,20 @@ export async function readPrivateFiles(
   const inputs = listOldInputs(root, oldFiles);
   const unlisted = inputs
     .filter((path) => /\.(ya?ml|json)$/.test(path) && !files.has(path))
-    .filter((path) => !mainFiles.includes(basename(path)))
     .map((path) => resolve(root, path))
     .filter((path) => existsSync(path));
   // `files` also lacks what git has as JSON, behind a link, or in a folder that starts with a dot.
   const realRoot = realpathSync(root);
   const tracked = listFiles(root, "--cached", "--", ":/").map((path) => resolve(realRoot, path));
-  const inGit = unlisted.filter((path) => tracked.includes(realpathSync(path)));
-  const ignored = unlisted.filter((path) => !inGit.includes(path));
+  const filtered = listFilteredFiles(root).filter((path) => existsSync(path));
+  const inGit = unlisted.filter((path) => {
+    const real = realpathSync(path);
+    return tracked.includes(real) && !filtered.includes(real);
+  });
+  const ignored = [
+    ...unlisted.filter((path) => !inGit.includes(path)),
+    ...filtered.filter((path) => /\.ya?ml$/.test(path) && resemblesPatch(readExternalText(path))),
+  ];
   const encrypted = [
     ...[...files].filter(([path, text]) => isOld(path) || mayBePatch(text)),
     ...inGit.map((path) => [path, readExternalText(path)] as const),
@@ -73,13 +80,14 @@ export async function readPrivateFiles(
     .filter(([path, text]) => needsSops(path, text) && !holdsClusterSecrets(text))
     .map(([path]) => resolve(root, path));
   // An ignored file may be generated from a template, whose own values are no secret.
-  const readIgnored = (path: string) => {
+  const readIgnored = async (path: string) => {
     const templates = [...files].filter(([other]) => resolve(root, other).startsWith(`${path}.`));
-    return readPrivateFile(
-      "ignored",
-      path,
-      templates.map(([, text]) => withoutExpressions(text)),
-    );
+    const texts = templates.map(([, text]) => withoutExpressions(text));
+    const file = await readPrivateFile("ignored", path, texts);
+    if (!isMainFile(path)) return file;
+    // The template of a main file may be in any folder.
+    const isInGit = hasWordsFrom(() => [...files.values()].join("\n"));
+    return { ...file, values: file.values.filter((value) => !isInGit(value)) };
   };
   const readers = new Map<string, (path: string) => Promise<PrivateFile>>([
     ...[...encrypted, ...further].map((path) => [path, readEncrypted] as const),
@@ -134,6 +142,8 @@ function describeMissingInputs(
 /** Returns the file that a template generates, such as `a.yaml` for `a.yaml.optpl`. */
 export const outputOf = (path: string) => path.replace(/(?<=\.ya?ml)\.\w+$/, "");
 
+const isMainFile = (path: string) => mainFiles.includes(basename(path));
+
 const readEncrypted = (path: string) => readPrivateFile("encrypted", path);
 
 /** @param templates - Texts whose values are readable in git. */
@@ -152,8 +162,12 @@ async function readPrivateFile(
   // SOPS can leave a part of a file unencrypted.
   const inGit = type === "encrypted" ? [stored] : templates;
   const readable = new Set(inGit.flatMap((each) => [attempt(() => valuesIn(path, each))].flat()));
-  const values = valuesIn(path, text).filter((value) => value && !readable.has(value));
   const parse = (yaml: string) => parseDocuments(path, withoutSopsMetadata(yaml), { secret: true });
+  const all =
+    type === "ignored" && isMainFile(path)
+      ? parse(withoutExpressions(text)).flatMap(({ content }) => freeTextsIn(path, content))
+      : valuesIn(path, text);
+  const values = all.filter((value) => value && !readable.has(value));
   const plaintexts = resemblesPatch(stored) ? pairValues(parse(stored), parse(text)) : [];
   return { type, path, values, plaintexts };
 }

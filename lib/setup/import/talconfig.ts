@@ -5,8 +5,9 @@ import { stringify } from "yaml";
 import { listAt } from "../../config/apps/documents.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
 import { attempt, UserError } from "../../util/errors.ts";
+import { isCommon } from "../../util/redact.ts";
 import { isMapping, valueAt } from "../../util/values.ts";
-import { parseYaml } from "../../util/yaml.ts";
+import { parseDocuments, parseYaml } from "../../util/yaml.ts";
 
 /** A patch with the folder, such as `controller`, for whose nodes its owner has declared it. */
 export interface ScopedPatch {
@@ -44,6 +45,32 @@ export const withoutComments = (text: string) => text.replace(/(^|\s)#.*/g, "");
 export const patchPathsIn = (text: string): string[] =>
   text.match(/(?<=["']@)[^"'\n]+(?=["'])/g) ?? [];
 
+/** The keys below which a `talconfig.yaml` or a patch only describes hardware, or picks an option. */
+const optionKeys =
+  /^(apiVersion|kind|op|path|schematic|provisioning|filesystem|installDisk\w*|deviceSelectors?|selector|bond\w*|xmitHashPolicy|interface|link|links)$/;
+
+/** Matches a range of ports, a size, a duration, a role of Talos's API or a device. */
+const optionValue =
+  /^(\d{1,5}-\d{1,5}|([\d.]{1,7}([hms]|[mun]s|[KMGT]i?B?))+|os:[\w:]+|\/dev\/.*)$/;
+
+/**
+ * Lists the values in a `talconfig.yaml` or `topf.yaml` that may be private, including those in its
+ * inline patches. Options and plain words are left out, because Talos takes no reference for most.
+ */
+export function freeTextsIn(file: string, value: unknown, key = ""): string[] {
+  if (optionKeys.test(key)) return [];
+  if (Array.isArray(value)) return value.flatMap((item) => freeTextsIn(file, item, key));
+  if (isMapping(value))
+    return Object.entries(value).flatMap(([name, child]) => freeTextsIn(file, child, name));
+  if (typeof value !== "string" || isCommon(value) || optionValue.test(value)) return [];
+  // A document's name identifies it, as a volume's does. Only a registry's host may be private.
+  if (key === "name" && !value.includes(".")) return [];
+  if (key !== "patches") return [value];
+  if (value.startsWith("@")) return [];
+  const documents = parseDocuments(file, withoutExpressions(value), { secret: true });
+  return documents.flatMap(({ content }) => freeTextsIn(file, content));
+}
+
 /**
  * Reads the `talconfig.yaml` among the old files. One that cannot be read says nothing.
  *
@@ -58,7 +85,7 @@ export function readTalconfig(
   const path = oldFiles.find((each) => basename(each).startsWith("talconfig.")) ?? "";
   const parsed = attempt(() => {
     const text = files.get(path);
-    if (path && text === undefined) throw new UserError(`git ignores ${path}, or it is hidden.`);
+    if (path && text === undefined) throw new UserError(`${path} is ignored, encrypted or hidden.`);
     return parseYaml(path, withoutExpressions(text ?? ""), { secret: true });
   });
   if (parsed instanceof UserError)

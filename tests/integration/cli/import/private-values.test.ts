@@ -1,8 +1,8 @@
 /** What was not readable in git is not readable after an import, and a clone still works. */
-import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parse } from "yaml";
+import { parse, stringify } from "yaml";
 import { writeScript } from "../../../../lab/shell.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
 import { onePasswordEnvironment } from "../../../support/onepassword-service.ts";
@@ -15,6 +15,8 @@ const vpn = doc("ExtensionServiceConfig", {
   name: "vpn",
   environment: ["PEER=vpn.hidden.example"],
 });
+// Talos takes no reference for a duration.
+const watchdog = doc("WatchdogTimerConfig", { device: "/dev/watchdog0", timeout: "3m30.5s" });
 const config = await nodeConfig(
   "c1",
   "v1.13",
@@ -28,6 +30,7 @@ const config = await nodeConfig(
   doc("HostnameConfig", { hostname: "c1.lan.example" }),
   doc("RegistryAuthConfig", { name: "hub.hidden.example", username: "hidden-user", password: "x" }),
   vpn,
+  watchdog,
 );
 const bundle = await secretsOf(config.text);
 // By default, SOPS also encrypts the kind of a patch.
@@ -182,6 +185,53 @@ describe(`with ${sopsName}`, () => {
     expect(refused.stderr).toContain("talenv.sops.yaml: Failed to get");
     expect(refused.stderr).not.toContain("vpn.yaml");
   });
+});
+
+/** A `talconfig.yaml` with private values of its own, and in an inline patch. */
+const privateTalconfig = JSON.stringify({
+  additionalMachineCertSans: ["k8s.hidden.example", "203.0.113.77"],
+  patches: [JSON.stringify(vpn), JSON.stringify(watchdog)],
+});
+
+test.each(["talconfig.yaml", "private/talconfig.yaml"])(
+  "the values of an ignored %s stay out of git",
+  async (path) => {
+    const { stdout, stderr, committed } = await repositoryWith({
+      ".gitignore": "c1.yaml\ntalconfig.yaml\n",
+      [path]: privateTalconfig,
+    }).runImport();
+    expect(stdout, stderr).toContain("0 differences");
+    expect(committed).toContain("public.example");
+    expect(committed).not.toMatch(/(k8s|vpn)\.hidden|203\.0\.113/);
+  },
+);
+
+test.each([
+  ["talconfig.yaml", privateTalconfig],
+  ["talenv.yaml", "DOMAIN: hidden.example"],
+  ["patches/global/vpn.yaml", stringify(vpn)],
+  ["extra/vpn.yaml", stringify(vpn)],
+])("the values of a %s that git-crypt protects stay out of git", async (path, text) => {
+  const { root, runImport } = repositoryWith({
+    ".gitignore": "c1.yaml\n",
+    ".gitattributes": `/${path} filter=git-crypt\n`,
+    [path]: text,
+  });
+  git(root, "config", "filter.git-crypt.clean", "cksum");
+  git(root, "add", "--all");
+  const { stdout, stderr, committed } = await runImport();
+  expect(stdout, stderr).toContain("0 differences");
+  expect(committed).toContain("ExtensionServiceConfig");
+  expect(committed).not.toContain("vpn.hidden");
+});
+
+test("a file that git-crypt has locked stops the import", async () => {
+  const { root, runImport } = repositoryWith({ ".gitignore": "c1.yaml\n" });
+  writeFileSync(join(root, "talenv.yaml"), Buffer.from("\0GITCRYPT\0\xff", "latin1"));
+  git(root, "add", "--all");
+  const refused = await runImport();
+  expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+  expect(refused.stderr).toContain("git-crypt unlock");
 });
 
 test.each([

@@ -1,6 +1,7 @@
 import { rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { findPrivateFiles } from "../../../../lib/config/secrets/plaintext-files.ts";
 import { repositoryTextsOf } from "../../../../lib/config/secrets/repository-texts.ts";
 import { git, project } from "../../../support/project.ts";
 
@@ -60,4 +61,18 @@ test("a file that git only decrypts for a diff has no committed text", () => {
 
 test("outside a repository, nothing is committed, and nothing is ignored", () => {
   expect(placeOf(project({ "talos/a.yaml": "a: first" }), "first")).toBe("working tree");
+});
+
+test("a file that a configured filter encrypts is as private as an ignored file", () => {
+  const root = repository({ ".gitattributes": "crypt.* filter=git-crypt\nb.yaml filter=other\n" });
+  git(root, "config", "filter.git-crypt.clean", "wc -c");
+  const files = { "crypt.yaml": "first", "crypt.conf": "second", "b.yaml": "third" };
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(root, "talos", name), text);
+  const findPrivate = () => findPrivateFiles(join(root, "talos"), Object.keys(files));
+  const places = () => Object.values(files).map((text) => placeOf(root, text));
+  expect(places()).toEqual(["nowhere", "nowhere", "working tree"]);
+  expect(findPrivate()).toEqual(["crypt.yaml", "crypt.conf"]);
+  commit(root);
+  expect(places()).toEqual(["nowhere", "nowhere", "commit"]);
+  expect(findPrivate()).toEqual(["crypt.yaml", "crypt.conf"]);
 });
