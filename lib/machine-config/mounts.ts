@@ -12,7 +12,7 @@ export interface Mount {
   /** Talos's ID of the volume. */
   readonly id: string;
   readonly path: string;
-  /** The whole document of a volume that Talos only looks for, and never creates. */
+  /** Its whole document, which includes its keys. Absent for `machine.disks`. */
   readonly document?: unknown;
 }
 
@@ -31,9 +31,10 @@ export function mountsIn(config: string): Mount[] {
       const id = volumeIdOf(documentId);
       const path = `/var/mnt/${documentId.slice(kindInKey(documentId).length + 1)}`;
       const volume = created.find((each) => each.id === id);
-      if (!volume) return [{ id, path, document: documents.get(documentId) }];
-      const { type, filesystem } = volume;
-      return type === "directory" || !filesystem || filesystem === "swap" ? [] : [{ id, path }];
+      const hasMount =
+        !volume ||
+        (volume.type !== "directory" && ![undefined, "swap"].includes(volume.filesystem));
+      return hasMount ? [{ id, path, document: documents.get(documentId) }] : [];
     },
   );
   return [...legacy, ...named];

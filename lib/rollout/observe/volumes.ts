@@ -34,7 +34,7 @@ export type ObservedVolumes = Record<"active" | "declared", ObservedBoot>;
 export const awaitsCreation = ({ status, outcome }: Placement) =>
   "targets" in outcome && (status?.phase === "waiting" || status?.phase === "ready");
 
-/** Whether an edit changes a volume, or mounts one that exists already. */
+/** Whether an edit changes a volume, or anything that decides whether one is mounted. */
 export const editsStorage = (active: string, config: string): boolean =>
   editsVolumes(active, config) || !isDeepStrictEqual(mountsIn(active), mountsIn(config));
 
@@ -70,9 +70,15 @@ export async function readPlacements(
   const activeMounts = mountsIn(active);
   const isMounted = ({ path }: Mount) =>
     activeMounts.some((each) => each.path === path && storage.statuses[each.id]?.phase === "ready");
-  // Talos keeps looking for an existing volume, so only an edit of it can bring it up.
+  const isLocked = (id: string) =>
+    storage.contents.some(
+      ({ device, format }) => device === storage.statuses[id]?.device && format === "luks",
+    );
+  // Talos keeps looking for an existing volume, and keeps trying to open a locked one. So only an
+  // edit of such a volume mounts it, and a boot does not.
   const isAwaited = (mount: Mount) =>
-    mount.document !== undefined && activeMounts.some((each) => isDeepStrictEqual(each, mount));
+    activeMounts.some((each) => isDeepStrictEqual(each, mount)) &&
+    (isLocked(mount.id) || !wantedVolumesIn(active).some(({ id }) => id === mount.id));
   const read = async (config: string): Promise<ObservedBoot> => {
     const placements = await placeForBoot(config, storage, systemDisk?.dev_path, before?.volumes);
     const failing = placements

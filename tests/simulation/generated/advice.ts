@@ -53,8 +53,15 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
       return () => sim.wait(300);
     case "bring-back":
     case "open-port":
-    case "repair":
       return () => sim.heal();
+    case "repair":
+      return () => {
+        // As the guide says, a volume whose only key went with the system disk is erased.
+        for (const { disks, volumes } of sim.cluster.machines)
+          if (volumes.statuses["u-media"]?.error?.includes("no handlers available"))
+            disks.wipePartition("u-media");
+        sim.heal();
+      };
     // The scenarios prepare wiped machines before they follow any advice.
     case "check-boot-order":
     case "edit":

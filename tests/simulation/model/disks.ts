@@ -255,6 +255,13 @@ export class Disks {
     if (disk) disk.partitions = disk.partitions.filter((other) => other !== partition);
   }
 
+  /** Empties the partition with a label by hand, after which Talos formats it again. */
+  wipePartition(label: string): void {
+    const { partition } = this.find(label) ?? {};
+    if (partition) Object.assign(partition, { keySlots: undefined, filesystem: undefined });
+    this.#set(this.all);
+  }
+
   /** Adds a partition in the first gap that is large enough. A disk without a GPT is erased. */
   addPartition(disk: Disk, bytes: number, label?: string): DiskPartition {
     if (disk.table !== "gpt") erase(disk);

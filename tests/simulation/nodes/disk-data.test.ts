@@ -336,6 +336,24 @@ describe("the files in a volume's directory", () => {
     await converge(sim);
   });
 
+  test("stop a new key for a locked volume, but no upgrade that leaves it locked", async () => {
+    const sim = await running();
+    const w1 = sim.machine("w1");
+    w1.disks.add("sdc");
+    sim.stack.patch({ ...data, ...encrypted([key.kms(0)]) }, "w1");
+    await converge(sim);
+    const address = "https://other.example:4443";
+    sim.moveKms(address);
+    sim.powerCycle("w1");
+    sim.wait(300);
+    w1.volumes.writeFile("u-data", "written-meanwhile");
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+
+    sim.stack.node("w1").patches = [{ ...data, ...encrypted([key.kms(0, address)]) }];
+    expectStopped(await sim.up(), { check: "disk-data", message: "/var/mnt/data" });
+  });
+
   test("hold up the repair of a failed volume, but no reboot after which it still fails", async () => {
     const sim = await running();
     const w1 = sim.machine("w1");
