@@ -236,6 +236,25 @@ describe("a boot that does not end", () => {
     await converge(sim);
   });
 
+  test("of a new extension that the user has accepted is no drift after the fallback either", async () => {
+    const sim = await equipped(bare, small);
+    declare(sim, misnamed, /w1/);
+    await converge(sim, { allow: ["node/w1/ext-nut-client"] });
+    sim.wait(5000);
+    expect(sim.machine("w1").image.schematicId).toBe("plain");
+    declare(sim, nut, /w1/);
+    await converge(sim);
+  });
+
+  test("that is older than the run also holds back a reboot that is only overdue", async () => {
+    const sim = await equipped(equip(nut.extensions), { ...small, on: /c1/ });
+    sim.drift("c1", "etcd");
+    sim.stack.patch("etcd", "c1");
+    expectFailed(await sim.up(), { check: "unfinished-boot" });
+    declare(sim, equip(nut.extensions, ...nut.patches, "etcd"), /c1/);
+    await converge(sim);
+  });
+
   test("that is older than the run fails a new image that does not end it", async () => {
     const sim = await equipped(equip(nut.extensions), { ...small, on: /w1/ });
     declare(sim, equip([...nut.extensions, "drbd"]), /w1/);
