@@ -54,12 +54,29 @@ function reasonOf({ code, message }: YAMLError, secret?: boolean): string {
   return isOpenQuote ? `${reason}. Add it, or indent the next line` : reason;
 }
 
-/**
- * Finds duplicate keys, and keys that are indented with no-break spaces, as web pages have them.
- *
- * @param kubernetes - Kubernetes and Helm take those spaces for a part of the key.
- */
-export function findKeyErrors(document: Document, kubernetes?: boolean): SyntaxProblem[] {
+/** Matches a no-break space as indentation, after a key or a dash, or after a value of one word. */
+const misplacedSpace = /^(-|\S*:)?\u00a0|^\S+\u00a0+(#|$)/;
+
+/** Finds no-break spaces, as web pages have them, that YAML takes for text instead of layout. */
+export function findNoBreakSpaces(document: Document): SyntaxProblem[] {
+  const problems: SyntaxProblem[] = [];
+  visit(document, {
+    Scalar(_, { type, source = "", range }) {
+      if (type === "PLAIN" && misplacedSpace.test(source))
+        problems.push({ offset: range?.[0] ?? 0, reason: noBreakSpace });
+    },
+  });
+  return problems;
+}
+
+/** Finds a byte order mark from joining files. Helm takes the mark for a part of the next key. */
+export function findInnerMark(text: string): SyntaxProblem[] {
+  const offset = text.indexOf("\n\ufeff") + 1;
+  return offset ? [{ offset, reason: "it starts with a byte order mark (U+FEFF). Remove it" }] : [];
+}
+
+/** Finds duplicate keys. */
+export function findKeyErrors(document: Document): SyntaxProblem[] {
   const problems: SyntaxProblem[] = [];
   visit(document, {
     Map(_, { items }) {
@@ -68,8 +85,6 @@ export function findKeyErrors(document: Document, kubernetes?: boolean): SyntaxP
         const offset = key.range?.[0] ?? 0;
         if (seen.has(key.value)) problems.push({ offset, reason: "Map keys must be unique" });
         seen.add(key.value);
-        if (!kubernetes && key.type === "PLAIN" && key.source?.startsWith("\u00a0"))
-          problems.push({ offset, reason: noBreakSpace });
       }
     },
   });

@@ -3,7 +3,13 @@ import { type Document, LineCounter, type Node, parseAllDocuments, type Tags } f
 import { ConfigError } from "./config-error.ts";
 import { inputLimits, type YamlLimit } from "./input-limits.ts";
 import { ambiguousTag, kubernetesTags } from "./yaml-dialect.ts";
-import { findKeyErrors, findSyntaxErrors, type SyntaxProblem } from "./yaml-errors.ts";
+import {
+  findInnerMark,
+  findKeyErrors,
+  findNoBreakSpaces,
+  findSyntaxErrors,
+  type SyntaxProblem,
+} from "./yaml-errors.ts";
 import { assertFiniteTree, findExcess } from "./yaml-limits.ts";
 
 interface ParseOptions {
@@ -11,6 +17,11 @@ interface ParseOptions {
   readonly secret?: boolean;
   /** Parses the dialect of Kubernetes and Helm instead of YAML 1.2. */
   readonly kubernetes?: boolean;
+  /**
+   * Refuses invisible characters that look like layout, even if the YAML stays valid. It is off by
+   * default for Kubernetes, because what Flux applies or kustomize writes has to be read as it is.
+   */
+  readonly refusesInvisible?: boolean;
   /** Marks the values that Go reads otherwise than YAML 1.2 does, for `findAmbiguous`. */
   readonly marksAmbiguous?: boolean;
   /** The default is the limit of manifests for Kubernetes, and otherwise that of other files. */
@@ -40,7 +51,7 @@ export function parseYaml(file: string, text: string, options: ParseOptions = {}
 export function parseDocuments(
   file: string,
   text: string,
-  { secret, kubernetes, marksAmbiguous, limit }: ParseOptions = {},
+  { secret, kubernetes, refusesInvisible = !kubernetes, marksAmbiguous, limit }: ParseOptions = {},
 ): { line: number; content: unknown }[] {
   assertParsable(file, text, limit ?? (kubernetes ? inputLimits.manifest : inputLimits.yaml));
   const lines = new LineCounter();
@@ -61,6 +72,7 @@ export function parseDocuments(
     }));
     if (described.length > 0) throw new ConfigError(file, described);
   };
+  if (refusesInvisible) assertNone(findInnerMark(text));
   assertNone(findSyntaxErrors(documents, text, secret));
   return documents.map((document) => {
     const { line } = lines.linePos(document.contents?.range[0] ?? 0);
@@ -69,7 +81,8 @@ export function parseDocuments(
       return new ConfigError(file, [{ path, detail }]);
     };
     assertFiniteTree(document, budget, refuse);
-    assertNone(findKeyErrors(document, kubernetes));
+    if (refusesInvisible && text.includes("\u00a0")) assertNone(findNoBreakSpaces(document));
+    assertNone(findKeyErrors(document));
     try {
       return { line, content: document.toJS({ maxAliasCount: -1 }) as unknown };
     } catch {

@@ -19,11 +19,15 @@ export interface SourceDocument {
 }
 
 /** Reads the non-empty documents of a file. A `List` is replaced by its items. */
-export function readDocuments(root: string, location: string): SourceDocument[] {
+export function readDocuments(
+  root: string,
+  location: string,
+  options: { refusesInvisible?: boolean } = {},
+): SourceDocument[] {
   const path = resolve(root, location);
   const file = relative(root, path);
   const text = withoutSopsMetadata(readText(root, path));
-  return parseDocuments(file, text, { kubernetes: true }).flatMap(({ line, content }) =>
+  return parseDocuments(file, text, { ...options, kubernetes: true }).flatMap(({ line, content }) =>
     expandList(content).map((item) => ({ path, file, text, line, content: item })),
   );
 }

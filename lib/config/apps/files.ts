@@ -18,7 +18,8 @@ export const existsIn = (root: string, path: string) => exists(resolve(root, pat
 export function readPlainYaml(root: string, file: string): Record<string, unknown> {
   if (!existsIn(root, file)) return {};
   const text = readText(root, file);
-  const content = parseYaml(file, text, { kubernetes: true, limit: inputLimits.yaml }) ?? {};
+  const options = { kubernetes: true, refusesInvisible: true, limit: inputLimits.yaml };
+  const content = parseYaml(file, text, options) ?? {};
   const problems = referencesIn(file, text).map(({ where }) => ({
     path: where,
     detail: "secrets are not filled in here. Put a Secret in manifests/, and refer to it by name",

@@ -70,7 +70,7 @@ function buildPath(walk: Walk, path: string): Build {
   const kustomization = isKustomizationFile(path) ? path : findKustomization(path);
   if (kustomization) return buildKustomization(walk, kustomization);
   if (!isFolder(root, path)) {
-    const documents = readDocuments(root, path);
+    const documents = readDocuments(root, path, { refusesInvisible: true });
     return { objects: documents, sources: documents };
   }
   const entries = listFolder(root, path).filter(
@@ -95,7 +95,7 @@ function buildAll<T>(entries: readonly T[], build: (entry: T) => Build): Build {
  */
 function buildKustomization(walk: Walk, path: string): Build {
   const { root, parents } = walk;
-  const [kustomization] = readDocuments(root, path);
+  const [kustomization] = readDocuments(root, path, { refusesInvisible: true });
   if (!kustomization) return { objects: [], sources: [] };
   if (parents.includes(path))
     throw fieldError(kustomization, "resources", "includes itself; remove the cycle");

@@ -1,10 +1,11 @@
 /** Validates Kubernetes objects, and fills in the secrets that they refer to. */
 
+import { ConfigError } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { matchesAny } from "../../util/strings.ts";
 import { isMapping } from "../../util/values.ts";
 import { isReference, type SecretsByReference } from "../secrets/references.ts";
-import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
+import { fieldAt, fieldError, type SourceDocument, stringAt } from "./documents.ts";
 import { findPulumiSyntax } from "./pulumi-syntax.ts";
 import type { KubernetesObject, Manifests } from "./types.ts";
 
@@ -32,6 +33,10 @@ const clusterScopedKinds = [
  */
 export function toObject(document: SourceDocument, defaultNamespace: string): KubernetesObject {
   const { content } = document;
+  if (isKustomization(content)) {
+    const detail = "is a kustomization, not a manifest. Save it as kustomization.yaml";
+    throw new ConfigError(document.file, [{ path: `line ${document.line}`, detail }]);
+  }
   if (!/^([a-z0-9.-]+\/)?v\d[a-z0-9-]*$/.test(stringAt(content, "apiVersion") ?? ""))
     throw fieldError(document, "apiVersion", "expected a version such as v1 or apps/v1");
   for (const field of ["kind", "metadata.name"]) {
@@ -57,6 +62,13 @@ export function toObject(document: SourceDocument, defaultNamespace: string): Ku
   }
   const isClusterScoped = isBuiltIn && matchesAny(clusterScopedKinds, object.kind);
   return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
+}
+
+/** Whether a document is meant for kustomize, which needs no `apiVersion`. */
+function isKustomization(content: unknown): boolean {
+  const apiVersion = stringAt(content, "apiVersion");
+  if (apiVersion) return apiVersion.startsWith("kustomize.config.k8s.io/");
+  return Array.isArray(fieldAt(content, "resources"));
 }
 
 function assertReferencesAreInSecret(document: SourceDocument, object: KubernetesObject): void {

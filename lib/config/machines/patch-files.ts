@@ -90,8 +90,13 @@ function listPatchFiles(root: string, folder: string, nodes: readonly Node[]): s
   const problems = files.flatMap((file): Problem[] => {
     const [path, layer] = [join(folder, file), dirname(file)];
     if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
+    if (layers.includes(layer)) return [];
+    if (layers.includes(layer.toLowerCase()))
+      return [
+        { path, detail: `is not read. Its folder must be ${layer.toLowerCase()}, in lowercase` },
+      ];
     // Allow folders that no node uses: an entry may be commented out during a repair.
-    if (layers.includes(layer) || /^(nodes|groups)\/[^/]+$/.test(layer)) return [];
+    if (/^(nodes|groups)\/[^/]+$/.test(layer)) return [];
     const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
     return [{ path, detail: `no node takes patches from this folder${hint}` }];
   });

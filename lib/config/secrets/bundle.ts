@@ -323,6 +323,7 @@ export function checkValuesFiles(
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
 function parseValuesFile(path: string, text = readExternalText(path)): SecretsByReference {
+  assertNoComment(path, text);
   const content = parseYaml(path, text, { secret: true });
   // The error names no key, because the path may be a link to any file.
   const values = z.record(z.string(), z.string());
@@ -330,6 +331,18 @@ function parseValuesFile(path: string, text = readExternalText(path)): SecretsBy
     error: "expected a JSON object of strings",
   });
   return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
+}
+
+/** Refuses a comment in JSON, which the YAML parser would take for a part of a key or a value. */
+function assertNoComment(path: string, json: string): void {
+  const index = json
+    .split("\n")
+    .findIndex((line) =>
+      /(^|[\s,{}])\/[/*]/.test(line.replace(/\\./g, "").replace(/"[^"]*"|#.*/g, " ")),
+    );
+  if (index < 0) return;
+  const detail = "has a comment, which JSON does not allow. Remove it";
+  throw new ConfigError(path, [{ path: `line ${index + 1}`, detail }]);
 }
 
 /** Takes every value from one file, so that no secret store is queried. */

@@ -164,6 +164,8 @@ async function normalize(found: FoundConfig): Promise<FoundConfig> {
   try {
     return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
   } catch (error) {
+    // A mistake in the YAML is reported with its cause, which talosctl does not give.
+    parseDocuments(found.source, found.text, { secret: true });
     const reason = withoutValues((error as Error).message, found.text);
     throw new UserError(`talosctl cannot read ${found.source}: ${reason}`);
   }

@@ -6,7 +6,7 @@ import { readApps } from "../../../lib/config/apps/read.ts";
 import { listPatches } from "../../../lib/config/machines/patch-files.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 import type { Cluster } from "../../../lib/config/schema.ts";
-import { readSecretsFile } from "../../../lib/config/secrets/bundle.ts";
+import { openSecrets, readSecretsFile } from "../../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../../lib/config/settings.ts";
 import { readTalconfig } from "../../../lib/setup/import/talconfig.ts";
 import { readArgument } from "../../../lib/util/files.ts";
@@ -63,6 +63,26 @@ describe("a file in an app folder", () => {
     expect(appsWith(withEntries("  # - ./b.yaml\n")).locations.size).toBe(1);
   });
 
+  test.each([
+    ["shop/values.yaml", "a: 1\n\ufeffb: 2\n", "byte order mark"],
+    ["shop/values.yaml", "image:\n\u00a0\u00a0tag: a\n", "no-break space"],
+    ["manifests/a.yaml", `${configMap}data:\n  a:\u00a0b\n`, "no-break space"],
+    ["manifests/kustomization.yaml", "resources:\n  -\u00a0a.yaml\n", "no-break space"],
+  ])("is refused if an invisible character changes its meaning: %s, %#", (path, text, cause) => {
+    expect(() => appsWith({ [`apps/web/${path}`]: text })).toThrow(
+      new RegExp(`${path}.*${cause}`, "s"),
+    );
+  });
+
+  test.each([
+    ["Kustomization.yaml", "resources: [a.yaml]\n"],
+    ["kustomize.yaml", "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n"],
+  ])("is refused if it is a kustomization called %s", (name, text) => {
+    expect(() => appsWith({ [`apps/web/manifests/${name}`]: text })).toThrow(
+      new RegExp(`${name}.*Save it as kustomization.yaml`, "s"),
+    );
+  });
+
   test("is refused if it is a link to a folder", () => {
     const root = project({ "shared/shop/release.yaml": release });
     symlinkSync("../shared", join(root, "apps/web"));
@@ -81,6 +101,13 @@ describe("a node's patches", () => {
     expect(() => list({ [`own/global/${name}`]: "" })).toThrow(
       `own/global/${name}: is not read. Rename it to a.yaml`,
     );
+  });
+
+  test("are refused if their folder's name has another letter case", () => {
+    expect(() => list({ "own/nodes/C1/a.yaml": "" })).toThrow(
+      "own/nodes/C1/a.yaml: is not read. Its folder must be nodes/c1",
+    );
+    expect(list({ "own/nodes/c2/a.yaml": "" })).toEqual([]);
   });
 
   test("may lie beside backups and documentation", () => {
@@ -157,6 +184,19 @@ test("a talconfig.yaml that cannot be parsed is reported", () => {
   const files = new Map([["talconfig.yaml", "nodes:\n\t- a"]]);
   readTalconfig(["talconfig.yaml"], files, (text) => warnings.push(text));
   expect(warnings.join()).toMatch(/in talconfig.yaml are not used.*line 2/s);
+});
+
+describe("a JSON file of secret values", () => {
+  const open = (json: string) =>
+    openSecrets(project({ "a.json": json }), "talsecret.yaml", [], "a.json");
+
+  test.each(['\n// a\n{ "a": "b" }', '{\n/* a */ "a": "b" }', '{\n"a": "b"// a\n}'])(
+    "cannot have a comment: %j",
+    (json) => expect(open(json)).rejects.toThrow("line 2: has a comment"),
+  );
+
+  test("may have slashes in its strings", () =>
+    expect(open(String.raw`{ "a": "\" // \\", "b": " /* " }`)).rejects.toThrow("op://"));
 });
 
 test("a path in a printed command is quoted", () => {

@@ -74,6 +74,11 @@ test.each([
   ["a\0:\0 \0b\0", "line 1: has a control character. Remove it, and save the file as UTF-8"],
   ["a:\n\u00a0\u00a0b: c", "line 2: is not valid YAML: it has a no-break space"],
   ["a:\u00a0b\nc: d", "line 1: is not valid YAML: it has a no-break space"],
+  ["a:\n  b:\u00a0c", "line 2: is not valid YAML: it has a no-break space"],
+  ["a:\n  -\u00a0b", "line 2: is not valid YAML: it has a no-break space"],
+  ["a: 1\u00a0", "line 1: is not valid YAML: it has a no-break space"],
+  ["a: 1\u00a0# comment", "line 1: is not valid YAML: it has a no-break space"],
+  ["# comment\n\ufeffa: 1", "line 2: is not valid YAML: it starts with a byte order mark"],
   ["a:\n  b: c\n\td: e", "line 3: is not valid YAML: it is indented with a tab"],
   ["```yaml\na: b\n```", "line 1: is not valid YAML: it is a Markdown fence"],
   ['a:\n  b: "one\n  two"', "Add it, or indent the next line"],
@@ -82,6 +87,15 @@ test.each([
   [`- &a a\n${"- *a\n".repeat(10_001)}`, "has too many aliases"],
 ])("a refusal gives its cause: %#", (text, message) => {
   expect(() => parseYaml("a.yaml", text)).toThrow(message);
+});
+
+test("invisible characters within a text, in quotes or in a block are kept", () => {
+  const text = 'a: 10\u00a0km or so:\u00a0far\nb: "\u00a0"\nc: |\n  \ufeffd:\u00a0e\n';
+  expect(parseYaml("a.yaml", text)).toEqual({
+    a: "10\u00a0km or so:\u00a0far",
+    b: "\u00a0",
+    c: "\ufeffd:\u00a0e\n",
+  });
 });
 
 test("a file with an error in every line gets a short message", () => {
