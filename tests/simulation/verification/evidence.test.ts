@@ -109,6 +109,17 @@ describe("a full node", () => {
     await converge(sim);
   });
 
+  test("that is paused with its untested edit is tested once it is unpaused", async () => {
+    const sim = await cluster();
+    fill(sim, "w2");
+    sim.stack.patch("network", "w2");
+    await sim.up();
+    sim.stack.node("w2").paused = true;
+    await converge(sim);
+    sim.stack.node("w2").paused = false;
+    expectFailed(await sim.up(), ["untested", "w2: it has no room"]);
+  });
+
   test("needs no override for an edit of the API server, which any node can test", async () => {
     const sim = await cluster();
     fill(sim, "c1");

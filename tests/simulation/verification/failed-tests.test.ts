@@ -29,6 +29,19 @@ describe("a new node", () => {
     expect(sim.cluster.baseline).toBeUndefined();
   });
 
+  test("is tested again once it is unpaused, although a run has succeeded without it", async () => {
+    const sim = await withCutOffNode();
+    expectFailed(await sim.up(), cutOff);
+    sim.stack.node("w3").paused = true;
+    await converge(sim);
+    expect((await sim.up()).steps).toEqual([]);
+    sim.stack.node("w3").paused = false;
+    await expectNeverGreen(sim, cutOff);
+    sim.cluster.probePods.isCutOff = () => false;
+    await converge(sim);
+    expect((await sim.up()).steps).toEqual([]);
+  });
+
   test("is not covered by the overrides for tests that work nowhere", async () => {
     const sim = await withCutOffNode();
     sim.stack.allow = ["untested/pod-network", "untested/cluster-dns"];

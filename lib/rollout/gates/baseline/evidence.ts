@@ -39,9 +39,10 @@ import type { ConditionType, ProbeType } from "../../model/conditions.ts";
 import { allowedIn, type Context } from "../../model/context.ts";
 import { type NodeRef, nameOf } from "../../model/declared.ts";
 import { warn } from "../../model/events.ts";
-import { imageIdOf } from "../../model/node-state.ts";
+import { findNode } from "../../model/node-names.ts";
+import { applyTransition, imageIdOf } from "../../model/node-state.ts";
 import { retryIfAny, sleep, waitUpTo } from "../../model/wait.ts";
-import { tryApi, withApi } from "../../observe/kubernetes.ts";
+import { listNodes, tryApi, withApi } from "../../observe/kubernetes.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
 import { findWorkingProbes, recoverySecondsOf, runCoreProbes } from "../../probes/cluster.ts";
 import { passedIn } from "../../probes/core.ts";
@@ -149,7 +150,28 @@ export async function awaitEvidence(
     },
   );
   if (objections.length > 0) throw await untestedError(context, peers, baseline, objections);
-  if (!next) warnOfWaived(context, listMissing(), results);
+  if (next) return;
+  warnOfWaived(context, listMissing(), results);
+  const subjects = listMissing().flatMap(({ hostname }) => hostname ?? []);
+  const paused = subjects.filter((name) => !peers.some(({ hostname }) => hostname === name));
+  await markUntested(context, paused, true);
+}
+
+/** Sets or clears the mark in these nodes' records by which a missing test outlives the baseline. */
+export async function markUntested(
+  context: Context,
+  hostnames: readonly string[],
+  isUntested: boolean,
+): Promise<void> {
+  if (hostnames.length === 0) return;
+  await withApi(context, async (api) => {
+    const kubeNodes = await listNodes(api);
+    for (const hostname of new Set(hostnames)) {
+      const kubeNode = findNode(kubeNodes, { hostname });
+      if (kubeNode)
+        await applyTransition(api, kubeNode, () => ({ untested: isUntested ? "true" : null }));
+    }
+  });
 }
 
 /** A new cluster may still be pulling the images of its DNS servers. */
