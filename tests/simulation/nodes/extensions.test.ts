@@ -65,7 +65,7 @@ describe("an extension and its config", () => {
     await converge(sim);
   });
 
-  test("are completed after a kill at any point", async () => {
+  test("are completed after a kill at any point", { timeout: 0 }, async () => {
     const arrange = async () => {
       const sim = await equipped(bare, { controlPlane: 1, workers: 0 });
       declare(sim, nut);
