@@ -61,8 +61,10 @@ export class HiddenFaults {
 
   onSuccess(run: Run): void {
     const { machines, workloads, probePods } = this.#cluster;
-    // A machine that is alone has no other machine to reach.
-    const isAlone = machines.filter(({ kubelet }) => kubelet.value).length < 2;
+    // A machine that is alone has no other machine to reach. The user has excluded a paused one.
+    const paused = run.declared.nodes.filter((node) => node.paused).map(({ hostname }) => hostname);
+    const usable = machines.filter((each) => each.kubelet.value && !paused.includes(each.hostname));
+    const isAlone = usable.length < 2;
     for (const probe of this.#given.keys()) {
       const [harmed] = probe === "pod-network" && isAlone ? [] : this.#harmedBy(probe);
       if (harmed && !isAllowed(run, probe))
