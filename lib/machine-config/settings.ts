@@ -59,6 +59,11 @@ export const anywhere = {
    */
   takesAnyText:
     /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./,
+  /**
+   * A single key below which a patch or a `talconfig.yaml` only describes hardware, or picks an option.
+   */
+  optionKey:
+    /^(apiVersion|kind|op|path|schematic|provisioning|filesystem|installDisk\w*|deviceSelectors?|selector|bond\w*|xmitHashPolicy|interface|link|links)$/,
   /** Pods and udev rules, whose text may have variables that another program substitutes. */
   hasOwnVariables: /(^|\.)(pods?|udev|rules)\b/,
 };

@@ -4,6 +4,7 @@ import { basename, dirname, join } from "node:path";
 import { stringify } from "yaml";
 import { listAt } from "../../config/apps/documents.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
+import { anywhere } from "../../machine-config/settings.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { isCommon } from "../../util/redact.ts";
 import { isMapping, valueAt } from "../../util/values.ts";
@@ -45,10 +46,6 @@ export const withoutComments = (text: string) => text.replace(/(^|\s)#.*/g, "");
 export const patchPathsIn = (text: string): string[] =>
   text.match(/(?<=["']@)[^"'\n]+(?=["'])/g) ?? [];
 
-/** The keys below which a `talconfig.yaml` or a patch only describes hardware, or picks an option. */
-const optionKeys =
-  /^(apiVersion|kind|op|path|schematic|provisioning|filesystem|installDisk\w*|deviceSelectors?|selector|bond\w*|xmitHashPolicy|interface|link|links)$/;
-
 /** Matches a range of ports, a size, a duration, a role of Talos's API or a device. */
 const optionValue =
   /^(\d{1,5}-\d{1,5}|([\d.]{1,7}([hms]|[mun]s|[KMGT]i?B?))+|os:[\w:]+|\/dev\/.*)$/;
@@ -58,7 +55,7 @@ const optionValue =
  * inline patches. Options and plain words are left out, because Talos takes no reference for most.
  */
 export function freeTextsIn(file: string, value: unknown, key = ""): string[] {
-  if (optionKeys.test(key)) return [];
+  if (anywhere.optionKey.test(key)) return [];
   if (Array.isArray(value)) return value.flatMap((item) => freeTextsIn(file, item, key));
   if (isMapping(value))
     return Object.entries(value).flatMap(([name, child]) => freeTextsIn(file, child, name));
