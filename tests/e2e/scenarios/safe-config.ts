@@ -30,7 +30,8 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       configDocument("EnvironmentConfig", { variables: { A: "b" } }),
       configDocument("KubeNodeConfig", {
         labels: { "node-role.kubernetes.io/gpu": "" },
-        taints: { gpu: "true:NoSchedule" },
+        // NoSchedule on the only worker would leave no node for an ordinary pod.
+        taints: { gpu: "true:PreferNoSchedule" },
       }),
     );
     expect((await lab.up()).text).toMatch(/trying the config on plan-w1[\s\S]*rebooting plan-w1/);
