@@ -15,6 +15,8 @@ test("a fix ends a halt without an override", async () => {
   const settings = {
     endpoint: "https://10.171.0.11:6443",
     nodes: nodes("fixes", "10.171.0", { controlPlane: 1 }),
+    // The first edit taints the only node.
+    allow: ["check/all-nodes-tainted"],
   };
   const files = {
     [`${folder}/release.yaml`]: starter("release.yaml"),
