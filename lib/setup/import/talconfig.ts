@@ -69,10 +69,10 @@ export function freeTextsIn(file: string, value: unknown, key = ""): string[] {
 }
 
 /**
- * Reads the `talconfig.yaml` among the old files. One that cannot be read says nothing.
+ * Reads the `talconfig.yaml` among the old files. An unreadable file contributes no values.
  *
  * @param files - The texts of the repository's files, by their path from the project.
- * @param warn - Is told why a `talconfig.yaml` cannot be read.
+ * @param warn - Called with the reason if a `talconfig.yaml` cannot be read.
  */
 export function readTalconfig(
   oldFiles: readonly string[],
