@@ -1,0 +1,143 @@
+/** What follows a failed change (change.ts): the rollback, the node's record, and the error. */
+
+import { primaryKeysMissingFrom } from "../../machine-config/encryption.ts";
+import { mayLockState } from "../../machine-config/volumes.ts";
+import { isOlder } from "../../util/versions.ts";
+import { readRolloutSoFar } from "../gates/baseline/explain-stop.ts";
+import { forgetUndoneChange } from "../gates/baseline/write.ts";
+import type { Gates } from "../gates/gates.ts";
+import { onlyUndoes } from "../halt/reverts.ts";
+import { decideRollback, type RollbackDecision } from "../health/rollback.ts";
+import { isBroken } from "../model/conditions.ts";
+import type { Context } from "../model/context.ts";
+import { stateIdOf } from "../model/skips.ts";
+import { tryApi } from "../observe/kubernetes.ts";
+import { readBaseline } from "../observe/read-baseline.ts";
+import { factsOf, StalePlanError, StopError } from "../stop/error.ts";
+import { repair } from "../stop/remedy.ts";
+import { type Stop, withRemedies } from "../stop/stop.ts";
+import { endangersBoot } from "../validation/volumes.ts";
+import { describePaths, restorePreviousConfig } from "./configure.ts";
+import type { Attempt } from "./pending-change.ts";
+import { recordCompletion, recordFailure } from "./pending-change.ts";
+import { reportLeftovers } from "./record-leftovers.ts";
+import { editWithUpgradeOf, newVersionOf } from "./rollout-change.ts";
+import { VerificationError } from "./verify.ts";
+import { verifyChange } from "./verify-change.ts";
+
+/**
+ * Rolls a failed config back if that is better, and records what has become of the node. If another
+ * run has taken the lease, the node is that run's now, and is left alone.
+ *
+ * @param cause - Why the change has failed.
+ * @returns The error to throw, which also says what has become of the node.
+ */
+export async function handleFailure(
+  context: Context,
+  attempt: Attempt,
+  gates: Gates,
+  cause: unknown,
+) {
+  const { target, change } = attempt;
+  await gates.assertLeaseNotTaken();
+  const outcome = await rollBackIfBetter(context, attempt, gates, cause).catch((error) => error);
+  if (context.signal.aborted) return outcome;
+
+  await gates.assertLeaseNotTaken();
+  await recordFailure(context, attempt);
+  const error = await reportLeftovers(context, attempt, cause, outcome);
+  const wasRolledBack = error instanceof StopError && error.stop.code === "rolled-back";
+  if (attempt.isInBaseline) await forgetUndoneChange(context, target.node, wasRolledBack);
+  if (attempt.isInBaseline && !attempt.hasBegun && editWithUpgradeOf(attempt))
+    await forgetUndoneChange(context, target.node);
+  if (!(error instanceof StopError) || error instanceof StalePlanError) return error;
+
+  const { stop } = error;
+  const undoing = await findInterruptedUndo(context, attempt);
+  // Say how to undo the rollout if a new version may be the cause, or if a node that worked before
+  // keeps the failed edit. On an unverified node, the unfinished change may have been an upgrade.
+  // An edit that was rolled back is no reason to undo earlier upgrades.
+  const mayHaveNewVersion = target.situation === "unverified" || newVersionOf(target, change);
+  const mayBeVersionsFault = cause instanceof VerificationError && mayHaveNewVersion;
+  const keepsSuspectEdit =
+    stop.code === "not-rolled-back" && !isBroken(attempt.before?.faults ?? []);
+  if (mayBeVersionsFault || keepsSuspectEdit) {
+    const { goBack, changed } = await readRolloutSoFar(context, target.peers, gates.baseline);
+    return new StopError({ ...withRemedies(stop, goBack), changed, undoing });
+  }
+  return undoing ? new StopError({ ...stop, undoing }) : error;
+}
+
+/** Describes the undo of the rollout that the failed change has left unfinished, if any. */
+async function findInterruptedUndo(context: Context, attempt: Attempt): Promise<Stop["undoing"]> {
+  const { node, otherRepairs } = attempt.target;
+  const change = attempt.rolloutChange;
+  const baseline = change && (await tryApi(context, readBaseline));
+  if (!baseline || !onlyUndoes(baseline, change)) return undefined;
+  const stoppedAt = attempt.hasBegun ? undefined : node.hostname;
+  const hasLaterNodes = Boolean(otherRepairs?.next.length);
+  return stoppedAt || hasLaterNodes ? { stoppedAt } : undefined;
+}
+
+/**
+ * Rolls back a config that has failed verification, if health/rollback.ts says so.
+ *
+ * @returns The error to throw, which says what became of the node.
+ */
+async function rollBackIfBetter(context: Context, attempt: Attempt, gates: Gates, cause: unknown) {
+  const { target, change, before } = attempt;
+  const { node, observedNode } = target;
+  if (!(cause instanceof VerificationError) || change.type !== "config") return cause;
+  const { stop, faults, hasUncordoned } = cause;
+  const decision = decideRollback({
+    hostname: node.hostname,
+    before,
+    previousConfigId: stateIdOf(observedNode.active),
+    faults,
+    wasApiDown: target.situation === "api-down",
+    losesKey: primaryKeysMissingFrom(observedNode.active, change.config).length > 0,
+    isOnlyControlPlaneNode: context.cluster.controlPlane.length === 1,
+    mayNotBoot: mayLockState(change.config, observedNode.active) || endangersBoot(observedNode),
+  });
+  if (decision !== "roll-back") {
+    const kept: Stop = { ...stop, code: "not-rolled-back", about: reasonsToKeep[decision] };
+    const awaitsDowngrade = isOlder(node.talosVersion, observedNode.talosVersion);
+    return new StopError(withRemedies(kept, awaitsDowngrade ? [continueWithDowngrade] : []));
+  }
+
+  const about = describePaths(observedNode.active, change.config);
+  context.report({ type: "phase", phase: "rolling back" });
+  context.log(`${node.hostname} has failed verification; rolling back`);
+  try {
+    if (hasUncordoned) await gates.drain();
+    await restorePreviousConfig(context, target, change, gates.assertLeaseNotTaken);
+    await verifyChange(context, attempt, gates, "rollback");
+    await gates.confirmLease();
+    await recordCompletion(context, attempt);
+    context.report({ type: "changed", change: { type: "rollback" } });
+    // The previous config works, so drop any advice to give the node up.
+    const remedies = stop.remedies?.filter(({ action }) => action !== "give-up");
+    return new StopError({ ...stop, code: "rolled-back", about, remedies });
+  } catch (error) {
+    if (!(error instanceof StopError) || context.signal.aborted) throw error;
+    const isSameFault = error.stop.facts?.every((fact) => stop.facts?.includes(fact));
+    const rollbackFacts = isSameFault
+      ? ["it fails in the same way with its previous config"]
+      : factsOf(error.stop).map((fact) => `during the rollback: ${fact}`);
+    const facts = [...(stop.facts ?? []), ...rollbackFacts];
+    return new StopError({ ...stop, code: "rollback-failed", about, facts });
+  }
+}
+
+const continueWithDowngrade = repair(
+  "The node still runs the newer Talos, which may be the cause. To downgrade it, run this again.",
+);
+
+const reasonsToKeep = {
+  "api-was-down": "the Kubernetes API was down with its previous config too",
+  "was-broken": "it was failing with its previous config too",
+  "was-unverified": "it had not passed verification with its previous config either",
+  "may-not-boot": "a boot with its previous config may not find its volumes as they are",
+  "loses-key": "its previous config lacks the key with which it may have encrypted objects since",
+  "not-this-node": "nothing shows that this node causes the problem",
+} satisfies Record<Exclude<RollbackDecision, "roll-back">, string>;
