@@ -1,7 +1,9 @@
 /**
- * Recognizes the faults that can lie between two nodes. The node that shows such a fault need not
- * be its cause: a firewall rule on one node cuts another node off from DNS, the API servers or
- * etcd.
+ * Decides whether a node's faults may be caused by another node.
+ *
+ * For example, a firewall rule on cp1 can cut w1 off from DNS or the API servers. w1 then fails its
+ * checks, but neither waiting nor rolling w1 back helps. Callers use the answer to end a wait early,
+ * to postpone w1's verdict until cp1 is repaired, and to advise on the right node.
  */
 
 import { whileNodesDiffer } from "../../config/overrides.ts";
@@ -14,6 +16,7 @@ import {
 } from "../model/conditions.ts";
 import type { Stop } from "../stop/stop.ts";
 
+/** The probes that send packets to or from a node's pods, or to its kubelet. */
 const trafficProbes: readonly ConditionType[] = [
   "PodReachable",
   "NamesResolve",
@@ -21,78 +24,113 @@ const trafficProbes: readonly ConditionType[] = [
   "KubeletAnswers",
 ];
 
-/** Whether a condition is the result of a probe that sends packets from one node to another. */
-const isTrafficProbe = ({ type }: Condition) => trafficProbes.includes(type);
+/** The tests that open a new connection to or from another node. */
+const connectionTests: readonly ConditionType[] = [
+  ...trafficProbes,
+  "EtcdLinkOpen",
+  "EndpointAnswers",
+];
 
-/** Whether a condition is the result of opening a new connection to or from another node. */
-export const isConnectionTest = (fault: Condition) =>
-  isTrafficProbe(fault) || fault.type === "EtcdLinkOpen" || fault.type === "EndpointAnswers";
+/** The probes that call a registry or a time server. That server, or its DNS, may be a pod. */
+const serverProbes: readonly ConditionType[] = ["ImagePulls", "TimeServerAnswers"];
 
-/** Whether an etcd member fails without having crashed, as it does if it cannot reach its peers. */
-function mayLackEtcdPeers({ subject, type, reason }: Condition): boolean {
-  const hasCrashed = type === "ComponentsStart" || reason === "Exited";
-  return subject.part === "etcd" && !hasCrashed;
-}
+/** The conditions that fail along with almost any other fault, and so point to no cause. */
+const generalConditions: readonly ConditionType[] = [
+  "ControllerHealthy",
+  "MachineRunning",
+  "EtcdMemberHealthy",
+];
 
-/** Whether a service has only just failed its health check, as those of a busy node do. */
-export const isSingleFailedCheck = ({ reason }: Condition) => reason === "JustFailed";
-
-/** The conditions that rest on what a kubelet reports to Kubernetes. */
-const reportedByKubelet: readonly ConditionType[] = [
+/** The conditions that are read from what the node's kubelet has reported to Kubernetes. */
+const kubeletReports: readonly ConditionType[] = [
   "NodeRegistered",
   "KubeletCurrent",
   "StaticPodReady",
 ];
 
 /**
- * Leaves out a node's faults that say nothing about the cause, unless there are no others. On a
- * node that is cut off, Talos's controllers fail, and the kubelet's reports are out of date.
- * Without etcd, the control plane's pods fail too. A single failed health check and a probe without
- * a result prove nothing.
- */
-export function withoutSideEffects(faults: readonly Condition[]): readonly Condition[] {
-  const lacksEtcd = faults.some(mayLackEtcdPeers);
-  const areReportsStale = lacksEtcd || isFailing(faults, "NodeReady");
-  const isSideEffect = (fault: Condition) =>
-    isSingleFailedCheck(fault) ||
-    ["ControllerHealthy", "MachineRunning", "EtcdMemberHealthy"].includes(fault.type) ||
-    (isProbe(fault) && fault.status === "Unknown") ||
-    (areReportsStale && reportedByKubelet.includes(fault.type)) ||
-    (lacksEtcd && fault.subject.part?.startsWith("kube-"));
-  const causes = faults.filter((fault) => !isSideEffect(fault));
-  return causes.length > 0 ? causes : faults;
-}
-
-/**
- * Whether another node can be the cause of all faults of one node. That takes evidence that the
- * node is cut off, and no fault of the node itself, such as a stopped kubelet or a missing disk.
+ * Whether another node may be the cause of all of one node's faults. That needs two things:
+ *
+ * - At least one fault suggests that the node is cut off from other nodes.
+ * - No fault belongs to the node alone, as a stopped kubelet or a missing disk does.
  */
 export function mayComeFromOtherNode(faults: readonly Condition[]): boolean {
-  const isCutOff = (fault: Condition) =>
-    fault.status === "False" &&
-    (isConnectionTest(fault) || fault.type === "NodeReady" || mayLackEtcdPeers(fault));
-  // A node's name server, registry mirror or time server may run in the cluster.
-  const needsNetwork = ({ type }: Condition) =>
-    type === "ImagePulls" || type === "TimeServerAnswers";
   const causes = withoutSideEffects(faults);
-  return causes.some(isCutOff) && causes.every((each) => isCutOff(each) || needsNetwork(each));
+  const hasOwnFault = causes.some(
+    (fault) => !suggestsCutOff(fault) && !serverProbes.includes(fault.type),
+  );
+  return causes.some(suggestsCutOff) && !hasOwnFault;
 }
 
 /**
- * Returns `traffic` if only the probes between nodes fail, and `node` if more fails. Undefined
- * unless `mayComeFromOtherNode` holds for one of the nodes that have these faults.
+ * Says what is cut off, so that a stop can give the right advice.
+ *
+ * @param faults - The faults of one or more nodes.
+ * @returns `traffic` if the nodes work, and only traffic probes fail. `node` if a node may be cut
+ *   off, and something else fails too. Undefined if every node's faults are its own.
  */
 export function cutOffOf(faults: readonly Condition[]): Stop["cutOff"] {
-  const byNode = Map.groupBy(faults, ({ subject }) => hostnameIn(subject));
-  if (![...byNode.values()].some(mayComeFromOtherNode)) return undefined;
+  const faultsByNode = Map.groupBy(faults, ({ subject }) => hostnameIn(subject));
+  const mayAnyNodeBeCutOff = [...faultsByNode.values()].some(mayComeFromOtherNode);
+  if (!mayAnyNodeBeCutOff) return undefined;
   return faults.every(isTrafficProbe) ? "traffic" : "node";
 }
 
 /**
- * Leaves out the failed traffic probes, if the user expects them to fail while the nodes differ.
- * The comparison after the last node does not use this function, and so requires those probes.
+ * Returns the faults of one node that can show where the cause lies. If all of the faults are side
+ * effects, it returns them all, so that a failing node never looks healthy.
  */
-export const withoutTransitional = <T extends Condition>(
+export function withoutSideEffects(faults: readonly Condition[]): readonly Condition[] {
+  const causes = faults.filter((fault) => !provesNothing(fault) && !followsFrom(faults, fault));
+  return causes.length > 0 ? causes : faults;
+}
+
+/**
+ * Drops the failed traffic probes if the user's overrides say that traffic may fail while only some
+ * nodes have the change. After the last node, those probes are required in any case.
+ */
+export function withoutTransitional<T extends Condition>(
   faults: readonly T[],
   allow: readonly string[],
-) => faults.filter((fault) => !(allow.includes(whileNodesDiffer) && isTrafficProbe(fault)));
+): T[] {
+  const mayTrafficFail = allow.includes(whileNodesDiffer);
+  return faults.filter((fault) => !(mayTrafficFail && isTrafficProbe(fault)));
+}
+
+/** Whether a condition is the result of opening a new connection to or from another node. */
+export const isConnectionTest = ({ type }: Condition): boolean => connectionTests.includes(type);
+
+/** Whether a service has only just failed its health check, as happens on a busy node. */
+export const isSingleFailedCheck = ({ reason }: Condition): boolean => reason === "JustFailed";
+
+const isTrafficProbe = ({ type }: Condition): boolean => trafficProbes.includes(type);
+
+/** Whether a fault is what a node shows when it cannot reach other nodes. */
+function suggestsCutOff(fault: Condition): boolean {
+  if (fault.status !== "False") return false;
+  return isConnectionTest(fault) || fault.type === "NodeReady" || isEtcdFailingWithoutCrash(fault);
+}
+
+/** An etcd member that cannot reach its peers is unhealthy, but keeps running. */
+function isEtcdFailingWithoutCrash({ subject, type, reason }: Condition): boolean {
+  const hasCrashed = type === "ComponentsStart" || reason === "Exited";
+  return subject.part === "etcd" && !hasCrashed;
+}
+
+/** Whether a fault says nothing about where its cause lies, whatever else fails. */
+function provesNothing(fault: Condition): boolean {
+  const isProbeWithoutResult = isProbe(fault) && fault.status === "Unknown";
+  return (
+    isProbeWithoutResult || isSingleFailedCheck(fault) || generalConditions.includes(fault.type)
+  );
+}
+
+/** Whether `fault` is to be expected on a node that has these faults. */
+function followsFrom(faults: readonly Condition[], fault: Condition): boolean {
+  const isKubeletReport = kubeletReports.includes(fault.type);
+  const isControlPlanePod = fault.subject.part?.startsWith("kube-") ?? false;
+  // Without etcd, the control plane's pods fail, and the kubelet has no API server to report to.
+  if (faults.some(isEtcdFailingWithoutCrash)) return isControlPlanePod || isKubeletReport;
+  // The reports of a NotReady node's kubelet are out of date.
+  return isFailing(faults, "NodeReady") && isKubeletReport;
+}
