@@ -1,0 +1,180 @@
+/** Runs the probes of one node's verification (verify.ts), and remembers their results. */
+
+import { recordFailed, recordPassed } from "../gates/baseline/evidence.ts";
+import { coreProbes, hasFailedLast } from "../halt/evidence.ts";
+import { withoutTransitional } from "../health/between-nodes.ts";
+import { withoutAllowed } from "../health/faults.ts";
+import { type Condition, type ConditionType, failing } from "../model/conditions.ts";
+import { allowedIn, type Context } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
+import { uncordon } from "../model/node-state.ts";
+import { stateIdOf } from "../model/skips.ts";
+import { orUnknown } from "../model/wait.ts";
+import { findPullFaults } from "../probes/app-images.ts";
+import { mayNeedEvictedPods, needsLastProbes, partnersOf } from "../probes/cluster.ts";
+import { toTestResults } from "../probes/core.ts";
+import { type ProbedNode, podSeconds, podSecondsAfter, runProbes } from "../probes/probes.ts";
+import {
+  messagesByType,
+  probesAfter,
+  tryUnrequiredProbes,
+  typesOf,
+  warnOfSkipped,
+  warnOfUntested,
+} from "../probes/required.ts";
+import { judge, type ProbeResult, showsFailure, toCondition } from "../probes/result.ts";
+import type { Expectation } from "./check-node.ts";
+import { writeTransition } from "./pending-change.ts";
+
+/** The probes of one verification. Each probe runs until it has passed once. */
+export class VerificationProbes {
+  /** The health that the latest check has compared the node with. It lists the required probes. */
+  before: HealthSnapshot | undefined;
+  /** Whether the node has got its pods back, because the probes seemed to need them. */
+  hasUncordoned = false;
+
+  readonly #context: Context;
+  readonly #node: NodeRef;
+  readonly #expected: Expectation;
+
+  /** The results of the required probes that need not run again. */
+  #finished: ProbeResult[] = [];
+  /** The results of the probes that are not required. Undefined until those have run. */
+  #unrequired: ProbeResult[] | undefined;
+  /** The last failure of each probe, which stands if the probe has no room to run again. */
+  readonly #lastFailures = new Map<ConditionType, ProbeResult>();
+  #podSeconds = podSeconds.usual;
+  #hasPulled = false;
+
+  constructor(context: Context, node: NodeRef, expected: Expectation) {
+    this.#context = context;
+    this.#node = node;
+    this.#expected = expected;
+  }
+
+  /** Makes all probes run again, even those that have passed. */
+  startOver(): void {
+    this.#finished = [];
+    this.#hasPulled = false;
+    this.#unrequired = undefined;
+  }
+
+  /** Runs the required probes that have not passed yet, and returns their faults. */
+  async runRequired(): Promise<Condition[]> {
+    const finished: ConditionType[] = typesOf(this.#finished);
+    const remaining = probesAfter(this.before).filter((type) => !finished.includes(type));
+    const results = await runProbes(this.#context, this.#probed, remaining, this.#podSeconds);
+    this.#podSeconds = Math.max(this.#podSeconds, podSecondsAfter(results));
+
+    for (const result of results.filter(showsFailure)) this.#lastFailures.set(result.type, result);
+    // A probe that has no room to run again keeps its last failure.
+    const { untested = [] } = this.#judge(results);
+    const latest = results.map((result) =>
+      untested.includes(result) ? (this.#lastFailures.get(result.type) ?? result) : result,
+    );
+    const { fails = [] } = this.#judge(latest);
+    this.#finished.push(...latest.filter((result) => !fails.includes(result)));
+    return fails.map(toCondition);
+  }
+
+  /** Uncordons the node if its drain may be the cause of these faults. */
+  async uncordonIfNeeded(
+    faults: readonly Condition[],
+    beforeWrite?: () => Promise<void>,
+  ): Promise<void> {
+    if (!(await orUnknown(mayNeedEvictedPods(this.#context, this.#probed, faults)))) return;
+    this.#context.log(`uncordoning ${this.#node.hostname}, because the checks may need its pods`);
+    await beforeWrite?.();
+    this.hasUncordoned = true;
+    // The drain explains the failures so far, and the returning pods may fill the node.
+    this.#lastFailures.clear();
+    await writeTransition(this.#context, this.#node, uncordon);
+  }
+
+  /** Whether the node still has to pull an image from each registry that the edit touches. */
+  get needsPulls(): boolean {
+    // The earlier config may lack the settings that a registry needs.
+    return !this.#hasPulled && this.before?.configId !== stateIdOf(this.#expected.config);
+  }
+
+  /** Has the node pull those images, and returns the faults. */
+  async pullImages(): Promise<readonly Condition[]> {
+    const faults = await findPullFaults(this.#context, this.#node, this.before?.images ?? []);
+    this.#hasPulled = faults.length === 0;
+    return faults;
+  }
+
+  /** Runs the probes that did not pass before the change, once. They cannot fail the node. */
+  async tryUnrequired(): Promise<void> {
+    const required = this.before?.probes;
+    if (!required || this.#expected.isRollback) return;
+    this.#unrequired ??= await tryUnrequiredProbes(this.#context, this.#probed, required);
+  }
+
+  /** Tells the baseline which probes the node has passed with its change (halt/evidence.ts). */
+  async recordPassed(beforeWrite?: () => Promise<void>): Promise<void> {
+    const { baseline, onlyMakesRoom } = this.#expected;
+    if (!baseline || !this.#unrequired) return;
+    const results = [...this.#finished, ...this.#unrequired];
+    const types = toTestResults(this.#probed, coreProbes, results).flatMap((result) => {
+      const isExcused =
+        onlyMakesRoom && result.state === "blocked" && result.obstacle === "no-room";
+      return result.state === "passed" || isExcused ? result.type : [];
+    });
+    const required = typesOf(results.filter(({ kind }) => kind === "passed"));
+    await recordPassed(this.#context, this.#node, baseline, types, { required, beforeWrite });
+  }
+
+  /** Stores the probes that still fail, so that a later run cannot pass them for lack of room. */
+  async recordFailed(faults: readonly Condition[]): Promise<void> {
+    const { baseline, isRollback } = this.#expected;
+    const failed = failing(faults).filter(({ type }) => coreProbes.some((it) => it === type));
+    const { hostname } = this.#node;
+    if (baseline && !isRollback)
+      await recordFailed(
+        this.#context,
+        failed.map(({ type }) => ({ hostname, type })),
+      );
+  }
+
+  /** Warns of the probes that were skipped, or had no room to run. */
+  warnOfGaps(): void {
+    const { untested = [], skipped = [] } = this.#judgeAll();
+    warnOfUntested(this.#context, untested);
+    // The probes may pass once other nodes have the repair too. The last comparison then decides.
+    const { baseline, peers = [] } = this.#expected;
+    const isProbedAgain =
+      baseline?.probes?.[this.#node.hostname] && needsLastProbes(baseline, peers);
+    if (!isProbedAgain) warnOfSkipped(this.#context, this.#node, messagesByType(skipped));
+  }
+
+  /** The faults of the probes that have failed, but do not fail the node. */
+  get tolerated(): Condition[] {
+    return (this.#judgeAll().warns ?? []).map(toCondition);
+  }
+
+  #judgeAll() {
+    const isNew = this.#expected.before?.isNew;
+    // A release may yet provide a new cluster's endpoint, so the end of the run tests it again.
+    const finished = this.#finished.filter(({ type }) => !(isNew && type === "EndpointAnswers"));
+    return this.#judge([...finished, ...(this.#unrequired ?? [])], typesOf(finished));
+  }
+
+  #judge(results: readonly ProbeResult[], required?: readonly ConditionType[]) {
+    const allow = allowedIn(this.#context);
+    const { baseline, isRollback } = this.#expected;
+    const isAccepted = (probe: Condition) =>
+      withoutAllowed(withoutTransitional([probe], allow), allow).length === 0;
+    const hasFailed = ({ type }: Condition) =>
+      !!baseline && !isRollback && hasFailedLast(baseline, this.#node.hostname, type);
+    const moment = this.before?.isNew ? "newNode" : "afterNode";
+    return judge(results, moment, { isAccepted, hasFailed, required, allow });
+  }
+
+  get #probed(): ProbedNode {
+    const { config, peers = [], baseline } = this.#expected;
+    const [node, allocatableBefore] = [this.#node, this.before?.allocatable];
+    return { node, config, peers: partnersOf(node, peers, baseline), allocatableBefore };
+  }
+}
