@@ -13,6 +13,7 @@ export interface Options {
   readonly toSchematic?: string;
   readonly toTalos?: string;
   readonly toKubernetes?: string;
+  readonly power?: string;
   readonly skip?: readonly string[];
   readonly continue?: boolean;
 }
@@ -39,6 +40,7 @@ export const command = new Command("npm run acceptance --")
   .option("--to-schematic <file>", "the schematic to change to (default: adds util-linux-tools)")
   .option("--to-talos <version>", "the Talos version to upgrade to")
   .option("--to-kubernetes <version>", "the Kubernetes version to upgrade to")
+  .option("--power <script>", "end with a power cut, by running <script> off|on <address>")
   .option("--skip <step>", "skip a step (repeatable)", collect)
   .option("--continue", "resume the last run after its last passed step");
 

@@ -163,7 +163,7 @@ async function applyStep(step: PlannedStep, progress: Progress, logFile: string)
   const args = upArguments(folder);
   const firstRun = await runLogged(logFile, "pulumi", args);
   if (afterUp) await retry(name, Number(settings.nodeTimeout), () => afterUp(logFile));
-  if (step.rebootsAtOnce) await rebootAtOnce(step, progress);
+  if (step.rebootAll) await rebootAtOnce(step, progress);
   const secondRun = await runLogged(logFile, "pulumi", [...args, "--expect-no-changes"]);
   console.log(`  pulumi up took ${firstRun}. A second run took ${secondRun} and changed nothing.`);
 }
@@ -179,7 +179,8 @@ async function rebootAtOnce(step: PlannedStep, progress: Progress): Promise<void
   const containers = await retry("the list of containers", timeoutSeconds, listContainers);
 
   const start = Date.now();
-  await Promise.all(nodes.map(({ address }) => talos.reboot(address, { kexec: false })));
+  const addresses = nodes.map(({ address }) => address);
+  await step.rebootAll?.(addresses, talos);
   await retry("the cluster to come back", timeoutSeconds, async () => {
     await verifyCluster(stack, step, { ...progress, bootIds });
     await checkWorkloads(containers);

@@ -1,5 +1,6 @@
 /** The changes that the acceptance test makes, in order. */
 import { writeFileSync } from "node:fs";
+import type { Talos } from "../../lib/clients/talos/client.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { runTool } from "../support/programs.ts";
 import { type Machine, readDisks } from "./machines.ts";
@@ -22,8 +23,8 @@ export interface Step {
   readonly beforeUp?: () => void;
   /** Runs after `pulumi up`. It may be retried, so it must be idempotent. */
   readonly afterUp?: (logFile: string) => Promise<void>;
-  /** If true, the test itself reboots all machines at once, after `pulumi up`. */
-  readonly rebootsAtOnce?: boolean;
+  /** Reboots all machines at once, after `pulumi up`. */
+  readonly rebootAll?: (addresses: readonly string[], talos: Talos) => Promise<unknown>;
   /** If true, every node must reboot. Otherwise none may. */
   readonly reboots?: boolean;
   /** The cluster's nodes afterwards. Defaults to the declared ones. */
@@ -37,15 +38,14 @@ export interface Step {
  */
 export function defineSteps(progress: Progress, options: Options): Step[] {
   const { folder, machines } = progress;
-  const { skip = [] } = options;
+  const { skip = [], power } = options;
   const optional = [
     volumeStep(progress),
     ...changeSteps(folder, options),
     ...removalSteps(machines),
     {
       name: "reboot-all",
-      description: "reboot all machines at once, as after a power cut",
-      rebootsAtOnce: true,
+      ...(power ? powerCut(power) : cleanReboot),
       reboots: true,
       expectedNodes: skip.includes("remove-node") ? machines : undefined,
     },
@@ -61,6 +61,22 @@ export function defineSteps(progress: Progress, options: Options): Step[] {
     ),
   ];
 }
+
+type Outage = Pick<Step, "description" | "rebootAll">;
+
+const cleanReboot: Outage = {
+  description: "reboot all machines at once, as after a power cut",
+  rebootAll: (addresses, talos) =>
+    Promise.all(addresses.map((address) => talos.reboot(address, { kexec: false }))),
+};
+
+const powerCut = (script: string): Outage => ({
+  description: "cut the power of all machines, and restore it",
+  async rebootAll(addresses) {
+    for (const state of ["off", "on"])
+      await Promise.all(addresses.map((each) => runTool(script, [state, each], { timeout: 600 })));
+  },
+});
 
 function volumeStep({ folder, machines, dataDisks }: Progress): Step {
   const disks = Object.values(dataDisks);

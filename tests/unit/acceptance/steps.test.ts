@@ -3,9 +3,11 @@ import type { Machine } from "../../acceptance/machines.ts";
 import type { Options } from "../../acceptance/options.ts";
 import { newProgress, type Progress } from "../../acceptance/progress.ts";
 import { defineSteps } from "../../acceptance/steps.ts";
+import { runTool } from "../../support/programs.ts";
 
 // The real module would take over this process's signals.
 vi.mock("../../acceptance/programs.ts", () => ({}));
+vi.mock("../../support/programs.ts", () => ({ runTool: vi.fn() }));
 
 const machines: Machine[] = [
   { hostname: "c1", role: "controlplane", address: "192.0.2.1", installDisk: "/dev/vda" },
@@ -28,4 +30,17 @@ test("the last step also reboots a machine that is undeclared, but was not remov
     name: "reboot-all",
     expectedNodes: machines,
   });
+});
+
+test("with --power, all machines are off before the first is switched on", async () => {
+  const step = stepsFor({}, { power: "./power.sh" }).at(-1);
+  await step?.rebootAll?.(["192.0.2.1", "192.0.2.2"], undefined as never);
+  expect(
+    vi.mocked(runTool).mock.calls.map(([script, args]) => [script, ...args].join(" ")),
+  ).toEqual([
+    "./power.sh off 192.0.2.1",
+    "./power.sh off 192.0.2.2",
+    "./power.sh on 192.0.2.1",
+    "./power.sh on 192.0.2.2",
+  ]);
 });
