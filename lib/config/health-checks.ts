@@ -35,22 +35,17 @@ export const healthCheckSchema = z
       apiVersion: matching(
         /^([a-z\d][a-z\d.-]*\/)?v[a-z\d]+$/,
         "expected an API version such as apps/v1",
-      ).describe("The API version of the objects to check, such as `apps/v1`."),
+      ).describe("The objects' API version, such as `apps/v1`."),
       kind: matching(/^[A-Z]\w*$/, "expected a kind such as Deployment")
         // A preview prints the result, so a pull request could read a Secret bit by bit.
         .refine((kind) => kind !== "Secret", { error: "a check cannot read Secrets" })
-        .describe("The kind of the objects to check, such as `Deployment`. It cannot be `Secret`."),
+        .describe("The objects' kind, such as `Deployment`. It cannot be `Secret`."),
       name: matching(/^\w[^/\s]*$/, "expected the name of an object")
         .optional()
-        .describe(
-          "The name of a single object to check. The object must exist. By default, phoebe " +
-            "checks all objects of this kind.",
-        ),
+        .describe("Limits the check to one object, which must exist."),
       namespace: matching(dnsLabel, "expected the name of a namespace")
         .optional()
-        .describe(
-          "The namespace of the objects to check. By default, phoebe checks all namespaces.",
-        ),
+        .describe("Limits the check to one namespace."),
       labelSelector: z
         .strictObject({
           matchLabels: z
@@ -63,27 +58,22 @@ export const healthCheckSchema = z
             .describe("Expressions that an object's labels must match."),
         })
         .optional()
-        .describe(
-          "Limits the check to objects with these labels. At least one such object must exist.",
-        ),
+        .describe("Limits the check to objects with these labels. At least one must exist."),
       expr: matching(/\S/, "expected a CEL expression").describe(
-        "A CEL expression that must be true for each object. The expression can use the " +
-          "variables `object` and `status`.",
+        "A CEL expression that must be true for each object. It can use `object` and `status`.",
       ),
       timeout: matching(durationPattern, "expected a duration such as 30m or 1h30m")
         .optional()
         .describe(
-          "How long to wait for the check to pass, such as `30m`. phoebe waits for all checks " +
-            "together. It uses the longest of their timeouts, and waits for at least ten " +
-            "minutes.",
+          "How long to wait, such as `30m`. All checks share the longest of their timeouts, " +
+            "and get at least ten minutes.",
         ),
       description: z
         .string()
         .optional()
         .describe(
-          "A description that phoebe shows in messages about this check. If the check covers a " +
-            "storage driver, include the driver's name, so that phoebe knows that the driver is " +
-            "checked.",
+          "A description for messages. If it includes a storage driver's name, phoebe counts " +
+            "that driver as checked.",
         ),
     },
     { error: "expected a mapping with apiVersion, kind and expr" },

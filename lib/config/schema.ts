@@ -80,51 +80,43 @@ const nodeSchema = z.strictObject(
     hostname: hostname().describe("The node's name in Talos and Kubernetes. Must be unique."),
     role: z
       .enum(["controlplane", "worker"], { error: "expected controlplane or worker" })
-      .describe(
-        "Control plane nodes run etcd and the Kubernetes API server. To change a node's role, " +
-          "remove the node and add it again.",
-      ),
+      .describe("The node's role. To change it, remove the node and add it again."),
     address: ipAddress().describe(
-      "The IPv4 or IPv6 address at which phoebe reaches the node. This setting does not assign " +
-        "the address to the machine. To do that, use a DHCP reservation, or a patch with a " +
-        "static address.",
+      "The IPv4 or IPv6 address at which phoebe reaches the node. You assign it to the machine " +
+        "yourself, with a DHCP reservation or a patch.",
     ),
     maintenanceAddress: ipAddress()
       .optional()
       .describe(
-        "The address that the machine has in maintenance mode, usually from DHCP. Set it only " +
-          "if it differs from `address`. phoebe sends the node's first config to this address, " +
-          "and that config must assign `address` to the machine.",
+        "The machine's address in maintenance mode, if it differs from `address`. phoebe sends " +
+          "the first config there, and that config must assign `address`.",
       ),
     pin: pinSchema
       .optional()
       .describe(
-        "Identifies the node's machine by its hardware. If the machine at the node's address " +
-          "does not report all of these identifiers, the run stops before it changes anything. A " +
-          "pin protects you from mistakes, but not from an attacker who " +
-          "impersonates the machine.",
+        "Identifies the machine by its hardware. Unless it reports all of these identifiers, " +
+          "the run stops before it changes anything. A pin protects you from mistakes, but not " +
+          "from an attacker.",
       ),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })
       .describe(
-        "The disk to install Talos on. The installation erases this disk. Specify a device " +
-          "such as `/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos " +
-          "1.14 or newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
+        "The disk that the installation of Talos erases. Specify a device such as " +
+          "`/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos 1.14 or " +
+          "newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
       ),
     arch: z
       .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
       .optional()
       .describe(
-        "The CPU architecture, which determines the installation image. The default is `arm64` " +
-          "if the node's schematic has an overlay for a single-board computer, and `amd64` " +
-          "otherwise.",
+        "The CPU architecture. Defaults to `arm64` if the node's schematic has a board's " +
+          "overlay, and otherwise to `amd64`.",
       ),
     generation: count()
       .default(1)
       .describe(
-        "Increase this number to reinstall a node that is back in maintenance mode, for " +
-          "example after you have replaced its disk. By increasing the number, you allow phoebe " +
-          "to erase Talos's own partitions on `installDisk`.",
+        "Increase this number to reinstall a node that is back in maintenance mode. That " +
+          "allows phoebe to erase Talos's own partitions on `installDisk`.",
       ),
     eraseData: z
       .array(z.string({ error: "expected the ID that the preview shows, in quotes" }), {
@@ -141,43 +133,31 @@ const nodeSchema = z.strictObject(
     )
       .optional()
       .describe(
-        "The Talos version for this node, instead of the cluster's `talosVersion`. For " +
-          "example, use it to try an upgrade on one node first.",
+        "Replaces the cluster's `talosVersion`, for example to try an upgrade on one node.",
       ),
     paused: flag()
       .default(false)
       .describe(
-        "If `true`, phoebe does not change this node, and continues with the other nodes even " +
-          "if this node is unreachable. You cannot upgrade Kubernetes while a control plane node " +
-          "is paused.",
+        "If `true`, phoebe leaves this node alone, and continues even if it is unreachable. A " +
+          "paused control plane node prevents upgrades of Kubernetes.",
       ),
     reboot: z
       .enum(["kexec"], { error: "expected kexec; omit the key to reboot through the firmware" })
       .optional()
       .describe(
-        "Set this to `kexec` if the machine hangs in its firmware during a reboot. phoebe then " +
-          "bypasses the firmware when it reboots the node. By default, phoebe power-cycles the " +
-          "node.",
+        "Set this to `kexec` to bypass a firmware that hangs during a reboot. By default, " +
+          "phoebe power-cycles the node.",
       ),
     groups: z
       .array(hostname(), { error: "expected a list of names, such as [gpu, storage]" })
       .refine((names) => new Set(names).size === names.length, { error: "lists a group twice" })
       .default([])
       .describe(
-        "The groups that this node belongs to, such as `[gpu, storage]`. For each group, in " +
-          "this order, the node gets the patches in `groups/<name>/` in your patches directory.",
+        "The node's groups, such as `[gpu, storage]`. It gets their patches in this order.",
       ),
-    schematic: path()
-      .optional()
-      .describe(
-        "The Image Factory schematic file for this node, instead of the cluster's `schematic`.",
-      ),
-    secureBoot: flag()
-      .optional()
-      .describe("Whether this node uses SecureBoot. Defaults to the cluster's `secureBoot`."),
-    platform: platform()
-      .optional()
-      .describe("The Talos platform of this node. Defaults to the cluster's `platform`."),
+    schematic: path().optional().describe("Replaces the cluster's `schematic`."),
+    secureBoot: flag().optional().describe("Replaces the cluster's `secureBoot`."),
+    platform: platform().optional().describe("Replaces the cluster's `platform`."),
   },
   { error: "expected a mapping with hostname, role, address and installDisk" },
 );
@@ -187,8 +167,8 @@ const secretsCommand = z.strictObject({
     .array(z.string().min(1))
     .min(1)
     .describe(
-      "A program and its arguments. phoebe runs the program without a shell, and reads the " +
-        "cluster's secrets from its output.",
+      "A program that prints the cluster's secrets, and its arguments. It runs without a " +
+        "shell.",
     ),
 });
 
@@ -208,8 +188,7 @@ const testClusterSettings = {
 /** The keys of a stack file. */
 export const clusterSchema = z.strictObject({
   clusterName: hostname().describe(
-    "The cluster's name. It appears in the machine configs, the kubeconfig and the file names " +
-      "of snapshots.",
+    "The cluster's name in the machine configs, the kubeconfig and the names of snapshots.",
   ),
   endpoint: stringMatching(
     /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
@@ -221,13 +200,11 @@ export const clusterSchema = z.strictObject({
       when: ({ issues }) => issues.length === 0,
     })
     .describe(
-      "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is the address " +
-        "or DNS name of a control plane node, a virtual IP or a load balancer. Write an IPv6 " +
-        "address in brackets.",
+      "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is a control plane " +
+        "node, a virtual IP or a load balancer. Write an IPv6 address in brackets.",
     ),
   talosVersion: version("v1.14.1").describe(
-    "The Talos version, such as `v1.14.1`. To upgrade Talos, change this version. You can " +
-      "upgrade by one minor version at a time.",
+    "The Talos version, such as `v1.14.1`. Raise it to upgrade, by at most one minor version.",
   ),
   talosContract: stringMatching(
     minorPattern,
@@ -238,16 +215,15 @@ export const clusterSchema = z.strictObject({
       "--talos-version`. Leave it unchanged when you upgrade Talos.",
   ),
   kubernetesVersion: version("v1.37.3").describe(
-    "The Kubernetes version, such as `v1.37.3`. To upgrade Kubernetes, change this version. " +
-      "You can upgrade by one minor version at a time. You can revert an upgrade to a new patch " +
-      "version, but not an upgrade to a new minor version.",
+    "The Kubernetes version, such as `v1.37.3`. Raise it to upgrade, by at most one minor " +
+      "version. You cannot revert a minor upgrade.",
   ),
   nodes: z
     .array(nodeSchema, { error: "expected a list of nodes" })
     .min(1, { error: "expected at least one node" })
     .describe(
-      "The cluster's nodes. At least one must be a control plane node. Deleting a node from " +
-        "this list never resets its machine.",
+      "The nodes, including at least one control plane node. Deleting an entry never resets " +
+        "its machine.",
     ),
   secrets: z
     .union([anyPath(), secretsCommand], {
@@ -255,10 +231,9 @@ export const clusterSchema = z.strictObject({
     })
     .optional()
     .describe(
-      "Where to find the cluster's secrets (its certificates and keys), in the format of " +
-        "`talosctl gen secrets`. Specify a file, or a command that prints the secrets. A file " +
-        "must contain 1Password references, be encrypted with SOPS, or be ignored by git. " +
-        "Defaults to `stacks/<clusterName>/talsecret.yaml`.",
+      "The cluster's certificates and keys, in the format of `talosctl gen secrets`: a file, " +
+        "or a command that prints them. A file must contain 1Password references, be encrypted " +
+        "with SOPS, or be ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
     ),
   imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
@@ -271,8 +246,7 @@ export const clusterSchema = z.strictObject({
     })
     .default(officialFactory)
     .describe(
-      "The Image Factory that stores the schematics and serves the installer images. " +
-        "A factory that needs a login is not supported.",
+      "The Image Factory for the schematics and installer images. It must not need a login.",
     ),
   chartMirror: stringMatching(
     /^(https?:\/\/[^@\s]+[^/@\s]|[^:@\s]+)$/,
@@ -280,28 +254,24 @@ export const clusterSchema = z.strictObject({
   )
     .optional()
     .describe(
-      "The URL of a Helm repository, or a directory of `<chart>-<version>.tgz` archives. If " +
-        "you set this, phoebe fetches all charts from here instead of from their own " +
-        "repositories.",
+      "A Helm repository's URL, or a directory of `<chart>-<version>.tgz` archives, from which " +
+        "phoebe fetches all charts.",
     ),
   secureBoot: flag()
     .default(false)
-    .describe(
-      "Whether to install the SecureBoot variant of Talos. Set this before you install the " +
-        "nodes.",
-    ),
+    .describe("Whether to install Talos with SecureBoot. Set this before you install the nodes."),
   platform: platform()
     .default("metal")
     .describe(
-      "The Talos platform to install and upgrade, such as `metal`, `nocloud` or `hcloud`. It " +
-        "must match the image that the machines were created from.",
+      "The Talos platform, such as `metal`, `nocloud` or `hcloud`. It must match the image " +
+        "that the machines were created from.",
     ),
   allowSchedulingOnControlPlanes: flag()
     .optional()
     .describe(
-      "Whether ordinary pods may run on control plane nodes. Defaults to `true` if the cluster " +
-        "has no workers, and to `false` otherwise. So if your pods should keep running on the " +
-        "control plane after you add the first worker, set this to `true`.",
+      "Whether ordinary pods may run on control plane nodes. By default, they may only while " +
+        "the cluster has no workers. To keep them there, set this to `true` before you add the " +
+        "first worker.",
     ),
   maxUnavailableWorkers: count()
     .default(1)
@@ -315,18 +285,16 @@ export const clusterSchema = z.strictObject({
     .min(0)
     .default(defaultSeconds.minReady)
     .describe(
-      "After a changed node has become healthy, phoebe waits this many seconds and checks the " +
-        "node again. The rollout continues only if the node is still healthy, and has not " +
-        "restarted in between. This applies to changes that reboot the node or may restart a " +
-        "service. phoebe also waits this long after the last changed Helm release.",
+      "How long a node has to stay healthy, without restarting, after a change that reboots it " +
+        "or may restart a service. phoebe also waits this long after the last changed Helm " +
+        "release.",
     ),
   healthChecks: z
     .array(healthCheckSchema, { error: "expected a list of checks" })
     .default([])
     .describe(
-      "Your own conditions on Kubernetes objects, in addition to those in `Pulumi.yaml`. They " +
-        "must be true before phoebe drains a " +
-        "node to reboot or remove it. The checks have the same keys as tuppr's health checks.",
+      "Conditions on Kubernetes objects that must be true before phoebe drains a node. They " +
+        "add to those in `Pulumi.yaml`, and have the same keys as tuppr's.",
     ),
   maintenance: maintenanceSchema
     .optional()
@@ -338,8 +306,7 @@ export const clusterSchema = z.strictObject({
     .optional()
     .describe(
       "Another stack of the project, such as `staging`. A run is refused until that stack has " +
-        "ended green with the same shared files, and with the versions of Talos, Kubernetes and " +
-        "the charts that this stack is about to get.",
+        "succeeded with the same shared files and versions.",
     ),
   patches: z
     .union([path(), z.array(path())], {
@@ -347,12 +314,9 @@ export const clusterSchema = z.strictObject({
     })
     .optional()
     .describe(
-      "The directory that holds your machine config patches. A node gets the patches in " +
-        "`global/` first, then those in `controller/` or `worker/`, then those in " +
-        "`groups/<name>/` for each of its groups, and finally those in `nodes/<hostname>/`. " +
-        "Within a folder, patches apply in alphabetical order. You can also list several " +
-        "directories, which are read as if their files were in one. By default, there are no " +
-        "patches.",
+      "The directory of your machine config patches, or several that are read as one. A node " +
+        "gets the patches in `global/`, then `controller/` or `worker/`, then `groups/<name>/`, " +
+        "and finally `nodes/<hostname>/`. Within a folder, they apply in alphabetical order.",
     ),
   apps: z
     .union([path(), z.array(path())], {
@@ -360,9 +324,9 @@ export const clusterSchema = z.strictObject({
     })
     .default([])
     .describe(
-      "The directory that holds your namespaces, Helm releases and manifests. You can also " +
-        "list several directories, which are combined in order. To manage no apps, use `[]`. " +
-        "Talos's own CNI, kube-proxy and CoreDNS are disabled unless a patch enables them.",
+      "The directory of your namespaces, Helm releases and manifests, or several that are " +
+        "combined in order. Even without apps, Talos's own CNI, kube-proxy and CoreDNS are " +
+        "disabled unless a patch enables them.",
     ),
   schematic: path()
     .optional()
@@ -372,24 +336,17 @@ export const clusterSchema = z.strictObject({
     ),
   backupDir: path()
     .default("backups")
-    .describe(
-      "The directory for etcd snapshots. Snapshots contain secrets, so git must ignore this " +
-        "directory.",
-    ),
+    .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),
   drainTimeout: count()
     .default(defaultSeconds.drainTimeout)
     .describe(
-      "How many seconds it may take to drain a node. If a PodDisruptionBudget blocks evictions " +
-        "for longer, the rollout stops without rebooting the node. phoebe waits longer if a pod " +
-        "that the PodDisruptionBudget covers is still starting, or if the budget belongs to a " +
-        "storage system.",
+      "How many seconds a PodDisruptionBudget may block a drain, before the rollout stops " +
+        "without rebooting the node. phoebe waits longer if one of the budget's pods is still " +
+        "starting, or if the budget belongs to a storage system.",
     ),
   nodeTimeout: count()
     .default(defaultSeconds.nodeTimeout)
-    .describe(
-      "How many seconds a node may take to boot, pull images and become healthy. Increase " +
-        "it for slow hardware or networks.",
-    ),
+    .describe("How many seconds a node may take to boot, pull images and become healthy."),
   storageTimeout: count()
     .default(defaultSeconds.storageTimeout)
     .describe(
@@ -410,9 +367,8 @@ export const clusterSchema = z.strictObject({
     )
     .default([])
     .describe(
-      "Permanent overrides, such as `pdb/home/plex` or `quorum/two-nodes`. Each override lets " +
-        "runs continue despite one specific problem. When an override is available, the preview " +
-        "or the error prints it.",
+      "Permanent overrides, such as `pdb/home/plex`. Each lets runs continue despite one " +
+        "specific problem.",
     ),
   ...testClusterSettings,
 });

@@ -9,7 +9,7 @@ import { documentOverrides } from "./overrides.ts";
 export function documentChecks(): string[] {
   const topics = Object.entries<Record<string, Check>>(checksByTopic).flatMap(([topic, checks]) => [
     `### ${topic}`,
-    table(["Check", "Protects against", "`check/` override"], Object.entries(checks).map(rowOf)),
+    table(["Check", "Protects against"], Object.entries(checks).map(rowOf)),
   ]);
   return [introduction, ...documentOverrides(), safetyChecks, probes, namedChecks, ...topics];
 }
@@ -62,11 +62,12 @@ phoebe also connects from your computer to each LoadBalancer Service.`;
 
 const namedChecks = `## Named checks
 
-When a plan is refused or a node is blocked, the message has the name of one of these checks. An
-override *for one run* is accepted only in \`PHOEBE_ALLOW\`. An \`<object>\` is
+When a plan is refused or a node is blocked, the message has the name of one of these checks. Only a
+check that shows an override can be overridden, and *for one run* means only in \`PHOEBE_ALLOW\`. An \`<object>\` is
 \`<kind>/<namespace>/<name>\`, or \`<kind>/<name>\` if it has no namespace.`;
 
 function rowOf([name, { against, override }]: [string, Check]): string[] {
   const scope = override?.scope === "run" ? ", for one run" : "";
-  return [code(name), sentence(against), override ? code(overrideFormOf(name)) + scope : "None"];
+  const ending = override ? ` Override: ${code(overrideFormOf(name))}${scope}.` : "";
+  return [code(name), sentence(against) + ending];
 }

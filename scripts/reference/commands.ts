@@ -1,52 +1,64 @@
 /** Documents the `phoebe` command from its help. */
-import { type Command, Help, type Option } from "commander";
-import { type PhoebeCommand, stackDescription } from "../../cli/command.ts";
+import { type Argument, type Command, Help, type Option } from "commander";
+import type { PhoebeCommand } from "../../cli/command.ts";
 import { code, sentence, table } from "./markdown.ts";
 
 const help = new Help();
 
-const fullName = (command: Command): string =>
-  command.parent ? `${fullName(command.parent)} ${command.name()}` : command.name();
-
-/** Whether this is the usual `--stack`, which the page's introduction describes once. */
-const isUsualStackOption = ({ description }: Option) => description === stackDescription;
-
-function usageOf(command: Command): string {
-  const usage = help.commandUsage(command);
-  if (!command.options.some(isUsualStackOption)) return usage;
-  return usage.replace("[options]", "[--stack <name>] [options]");
-}
-
-/** Returns Markdown blocks for a command and, recursively, its visible subcommands. */
-export function documentCommand(command: PhoebeCommand): string[] {
-  const subcommands = help.visibleCommands(command) as PhoebeCommand[];
-  const overview = subcommands.map((subcommand) => [
-    `[${code(subcommand.name())}](#${fullName(subcommand).replaceAll(" ", "-")})`,
-    sentence(help.subcommandDescription(subcommand)),
+/** Returns the Markdown blocks of an overview, the shared options, and each command. */
+export function documentCommands(program: PhoebeCommand): string[] {
+  const commands = commandsOf(program);
+  const overview = subcommandsOf(program).map((command) => [
+    `[${code(command.name())}](#${fullName(command).replaceAll(" ", "-")})`,
+    sentence(help.subcommandDescription(command)),
   ]);
-
+  const options = commands.flatMap(optionsOf).map(describeOption);
+  const isCommon = (option: string) => options.filter((each) => each === option).length > 2;
+  const shared = new Set(options.filter(isCommon));
   return [
-    `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
-    sentence(command.description()),
-    ["```text", usageOf(command), "```"].join("\n"),
-    // Below the top level, a summary would only repeat the section that follows.
-    table(["Command", "Description"], command.parent ? [] : overview),
-    table(["Argument or option", "Description"], parameterRows(command)),
-    ["```sh", ...command.examples, "```"].join("\n"),
-    ...subcommands.flatMap(documentCommand),
+    table(["Command", "Description"], overview),
+    "## Shared options",
+    "Several commands accept these options, as their usage shows.",
+    [...shared].join("\n"),
+    ...commands.flatMap((command) => documentCommand(command, shared)),
   ];
 }
 
-function parameterRows({ registeredArguments, options }: Command): string[][] {
-  const argumentRows = registeredArguments.map((argument) => [
-    code(argument.name()),
-    sentence(help.argumentDescription(argument)),
-  ]);
-  const optionRows = options
-    .filter((option) => !option.hidden && !isUsualStackOption(option))
-    .map((option) => [
-      code(option.flags),
-      sentence(help.optionDescription(option)) + (option.mandatory ? " **Required.**" : ""),
-    ]);
-  return [...argumentRows, ...optionRows];
+const subcommandsOf = (command: Command) => help.visibleCommands(command) as PhoebeCommand[];
+
+/** Returns the visible commands below a command, each followed by its own subcommands. */
+const commandsOf = (command: PhoebeCommand): PhoebeCommand[] =>
+  subcommandsOf(command).flatMap((each) => [each, ...commandsOf(each)]);
+
+const optionsOf = ({ options }: Command): Option[] => options.filter(({ hidden }) => !hidden);
+
+const fullName = (command: Command): string =>
+  command.parent ? `${fullName(command.parent)} ${command.name()}` : command.name();
+
+/** @param shared - The descriptions of the options that the page has already explained. */
+function documentCommand(command: PhoebeCommand, shared: ReadonlySet<string>): string[] {
+  const isShared = (option: Option) => shared.has(describeOption(option));
+  const ownOptions = optionsOf(command).filter((option) => !isShared(option));
+  const options = [
+    ...optionsOf(command)
+      .filter(isShared)
+      .map(({ flags }) => `[${flags.split(", ").at(-1)}]`),
+    ...(ownOptions.length > 0 ? ["[options]"] : []),
+  ];
+  const usage = help.commandUsage(command).replace("[options]", options.join(" "));
+  return [
+    `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
+    sentence(command.description()),
+    ["```text", usage.replace(/ +/g, " ").trim(), "```"].join("\n"),
+    [...command.registeredArguments.map(describeArgument), ...ownOptions.map(describeOption)].join(
+      "\n",
+    ),
+  ];
 }
+
+const describeArgument = (argument: Argument): string =>
+  `- ${code(argument.name())}: ${sentence(help.argumentDescription(argument))}`;
+
+const describeOption = (option: Option): string =>
+  `- ${code(option.flags)}: ${sentence(help.optionDescription(option))}` +
+  (option.mandatory ? " **Required.**" : "");

@@ -28,21 +28,19 @@ export function documentKeys(schema: JsonSchema, path = ""): string[] {
   const pathOf = (key: string) => (path ? `${path}.${key}` : key);
   const rows = properties.map(([key, value]) => {
     if (!value.description) throw new Error(`${pathOf(key)} needs .describe() in its schema`);
-    const defaultCell = schema.required?.includes(key)
-      ? "**required**"
-      : formatDefault(value.default);
-    return [code(key), formatType(value), defaultCell, sentence(value.description)];
+    const ending = schema.required?.includes(key) ? " **Required.**" : formatDefault(value.default);
+    return [code(key), formatType(value), sentence(value.description) + ending];
   });
   return [
     path && `### ${code(path)}`,
-    table(["Key", "Type", "Default", "Description"], rows),
+    table(["Key", "Type", "Description"], rows),
     ...properties.flatMap(([key, value]) => documentKeys(value, pathOf(key))),
   ];
 }
 
 function formatDefault(value: unknown): string {
   if (value === undefined) return "";
-  return code(typeof value === "string" ? value : JSON.stringify(value));
+  return ` Default: ${code(typeof value === "string" ? value : JSON.stringify(value))}.`;
 }
 
 function formatType(schema: JsonSchema): string {

@@ -10,9 +10,8 @@ export function documentOverrides(): string[] {
 
 const introduction = `## Overrides
 
-An *override* tells phoebe to continue despite one specific problem. If an error can be overridden,
-its message shows the override to use. For one run, set \`PHOEBE_ALLOW\`, and separate several
-overrides with commas:
+An *override* tells phoebe to continue despite one specific problem, and an error shows the one that
+fits. For one run, list your overrides in \`PHOEBE_ALLOW\`:
 
 \`\`\`sh
 PHOEBE_ALLOW=check/image-drift/w2,deployment/media/plex=2 pulumi up
@@ -21,16 +20,14 @@ PHOEBE_ALLOW=check/image-drift/w2,deployment/media/plex=2 pulumi up
 Here, \`=2\` lets the run continue while up to two pods of the Deployment \`plex\` are down. Without
 it, the limit is one pod. Any other problem still stops the run.
 
-To accept a problem in every run, add the override to \`phoebe:allow\` in your stack file. Some
-overrides are too risky for that, as the table shows.
+Where the table allows it, you can make an override permanent in your stack file:
 
 \`\`\`yaml
 phoebe:allow:
   - pdb/home/plex
 \`\`\`
 
-Remove an override when its problem is gone, even one that has expired. It would apply again if the
-same situation returned.`;
+Remove an override when its problem is gone, or it will apply again when the problem returns.`;
 
 function overrideTable(): string {
   const rows = overrideKinds.map(({ form, example, allows, ends, mayBePermanent }) => [

@@ -11,7 +11,7 @@ import {
 import { stackFileSchema } from "../../lib/config/schema.ts";
 import { documentChecks } from "./checks.ts";
 import { clusterObjects, objectContents } from "./cluster-objects.ts";
-import { documentCommand } from "./commands.ts";
+import { documentCommands } from "./commands.ts";
 import { documentExports } from "./exports.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";
 import { code, sentence, table } from "./markdown.ts";
@@ -27,8 +27,7 @@ const sharedKeys = { todo: true, cni: true, after: true, timeout: true } as cons
 const pages: Record<string, string[]> = {
   "stack-file": [
     "# Stack file",
-    "The stack file, `Pulumi.<stack>.yaml`, describes your cluster. Put the following keys " +
-      "under `config` in that file. Paths are relative to `Pulumi.yaml`.",
+    "Put these keys under `config` in `Pulumi.<stack>.yaml`. Paths are relative to `Pulumi.yaml`.",
     "## Keys",
     ...documentKeys((stackFileSchema("phoebe") as JsonSchema).properties?.config ?? {}),
   ],
@@ -45,16 +44,15 @@ const pages: Record<string, string[]> = {
     ...documentSchema(chartReleaseSchema.pick(sharedKeys)),
     "## flux.yaml",
     "`<apps>/flux.yaml` tells phoebe where your Flux repository keeps its namespaces, and the " +
-      "objects that a new cluster needs before Flux can start.",
-    ...documentSchema(fluxFileSchema),
+      "objects that a new cluster needs before Flux can start. `manifests` has the same form as above.",
+    // The first table is enough, because `manifests[]` has its section above.
+    ...documentSchema(fluxFileSchema).filter(Boolean).slice(0, 1),
   ],
   commands: [
     "# Commands",
-    "Run these commands in your project's folder. Every command accepts `--help`, and the " +
-      "options of its parent command. See also the [exit codes](#exit-codes).",
-    "`--stack`, or `-s`, defaults to Pulumi's selected stack or the only one, unless a table " +
-      "says otherwise.",
-    ...documentCommand(createProgram()),
+    "Run these commands in your project's folder. `phoebe --version` prints the version, and " +
+      "each command's `--help` has examples. See also the [exit codes](#exit-codes).",
+    ...documentCommands(createProgram()),
     "## Exit codes",
     exitCodeTable(),
     "## The status as JSON",
@@ -63,15 +61,12 @@ const pages: Record<string, string[]> = {
   ],
   exports: [
     "# Package exports",
-    "Your Pulumi program can import the following from the package `phoebe`. For examples, see " +
-      "[the guide to extending the program](../guides/extend-the-program.md).",
+    "[Your Pulumi program](../guides/extend-the-program.md) can import these from `phoebe`.",
     ...documentExports(),
   ],
   "environment-variables": [
     "# Environment variables",
-    "phoebe reads the following environment variables. Pulumi and SOPS also read their own " +
-      "variables, such as `PULUMI_CONFIG_PASSPHRASE` and `SOPS_AGE_KEY`. Those that phoebe, Pulumi " +
-      "or GitHub Actions sets for you are in `contributing/internals.md`, in a clone of phoebe.",
+    "phoebe reads these variables. Pulumi and SOPS also read their own, such as `SOPS_AGE_KEY`.",
     ...documentSections(variables),
   ],
   checks: documentChecks(),
@@ -81,7 +76,6 @@ const pages: Record<string, string[]> = {
       "uses these ConfigMaps, so exclude them from tools that delete unused objects. If they are deleted, " +
       "phoebe forgets that a rollout has halted or that a node has failed, and the next run continues.",
     ...documentSections(clusterObjects),
-    "In a clone of phoebe, `contributing/internals.md` describes what the records and the Lease contain.",
   ],
 };
 

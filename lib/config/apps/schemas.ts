@@ -11,7 +11,7 @@ const manifests = z
       path,
       z.strictObject({
         path: path.describe("A file, a folder or a kustomization, relative to Pulumi.yaml"),
-        namespace: z.string().describe("The namespace for objects that do not specify a namespace"),
+        namespace: z.string().describe("The namespace for objects that have none"),
       }),
     ]),
   )
@@ -30,8 +30,8 @@ export const todoSchema = z.object({
     .min(1)
     .optional()
     .describe(
-      "A note about what `phoebe import` could not fill in. phoebe skips the release until you " +
-        "delete this key",
+      "What `phoebe import` could not fill in. phoebe skips the release until you delete this " +
+        "key",
     ),
 });
 
@@ -40,28 +40,24 @@ const installKeys = {
   cni: z
     .boolean()
     .default(false)
-    .describe(
-      "Whether this release provides the pod network. If it does, the other releases wait for " +
-        "it",
-    ),
+    .describe("Whether this release provides the pod network, for which the other releases wait"),
   after: z
     .array(
       z.string().regex(/^[a-z0-9-]+\/[a-z0-9.-]+$/, { error: "expected <namespace>/<release>" }),
     )
     .default([])
     .describe(
-      "The releases that must be ready before this release is installed. Write each as " +
-        "<namespace>/<release>",
+      "The releases, as `<namespace>/<release>`, that must be ready before this one is " +
+        "installed",
     ),
   timeout: z
     .int()
     .min(1)
     .optional()
     .describe(
-      "How many seconds Helm may take. For a managed release or the CNI, also how long a " +
-        "workload may then go without progress. Defaults to the timeout in the HelmRelease, if " +
-        "there is one, and otherwise to 300. In a new cluster, the default for progress is " +
-        "phoebe:nodeTimeout",
+      "How many seconds Helm may take, and how long a workload of a managed release or the CNI " +
+        "may then go without progress. Defaults to the HelmRelease's timeout, or to 300. In a " +
+        "new cluster, the default for progress is `phoebe:nodeTimeout`",
     ),
 };
 
@@ -90,15 +86,15 @@ export const chartReleaseSchema = z.strictObject({
     .regex(/^sha256:[0-9a-f]{64}$/, { error: "expected sha256: and 64 hexadecimal digits" })
     .optional()
     .describe(
-      "The SHA-256 digest of the chart archive, which is not the same as the digest of an OCI " +
-        "manifest. If the archive does not match, phoebe reports an error",
+      "The SHA-256 digest that the chart's archive must have. It is not the digest of an OCI " +
+        "manifest",
     ),
   valuesFiles: z
     .array(path)
     .default([])
     .describe(
-      "Files with Helm values, relative to Pulumi.yaml. They are merged in order, and the " +
-        "release's own values.yaml is merged last",
+      "Files with Helm values, relative to Pulumi.yaml. They are merged in order, before the " +
+        "release's own values.yaml",
     ),
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
@@ -107,9 +103,8 @@ export const chartReleaseSchema = z.strictObject({
     .string()
     .optional()
     .describe(
-      "The namespace in which Flux stores the release's history. It applies to the lifecycles " +
-        "`bootstrap` and `crds`. If you set it, a Helm Secret in a tenant's namespace cannot " +
-        "block the installation",
+      "Where Flux stores the history of a `bootstrap` or `crds` release. If you set it, a Helm " +
+        "Secret in a tenant's namespace cannot block the installation",
     ),
   ...installKeys,
 });
@@ -121,15 +116,13 @@ export const fluxReleaseSchema = z.strictObject({
   ),
   lifecycle: z.enum(["bootstrap", "crds"]).default("bootstrap").describe(installOnceDescription),
   manifests: manifests.describe(
-    "Files, folders or kustomizations with additional objects. After installing the release, " +
-      "phoebe creates any of these objects that are missing",
+    "Files, folders or kustomizations whose missing objects phoebe creates after the release",
   ),
   values: z
     .record(z.string(), z.unknown())
     .default({})
     .describe(
-      "Values that take precedence over the HelmRelease's values for the first installation. " +
-        "To remove a key, set it to `null`",
+      "Values that override the HelmRelease's for the first installation. `null` removes a key",
     ),
   substitute,
   ...installKeys,
@@ -146,12 +139,10 @@ export const fluxFileSchema = z.strictObject({
   namespaces: path
     .optional()
     .describe(
-      "A folder with one subfolder for each namespace. phoebe creates any of these namespaces " +
-        "that are missing",
+      "A folder with a subfolder for each namespace, which phoebe creates if it is missing",
     ),
   manifests: manifests.describe(
-    "Files, folders or kustomizations with additional objects. Before installing any release, " +
-      "phoebe creates any of these objects that are missing",
+    "Files, folders or kustomizations whose missing objects phoebe creates before any release",
   ),
   substitute,
 });
