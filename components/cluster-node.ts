@@ -17,13 +17,9 @@ import { Schematic } from "./schematic.ts";
 /**
  * A declared node, with what a program needs to create its machine.
  *
- * Its images follow the node's Talos version, schematic, architecture, platform and SecureBoot
- * setting, and `phoebe:imageFactoryUrl`. They change with each upgrade, so an existing machine must
- * ignore changes to them.
- *
- * Image Factory only serves the images of a schematic that it has received. Reading one of the
- * outputs therefore adds a resource that submits the schematic, and whatever uses the output waits
- * for it. The values are known in a preview.
+ * Its images follow the node's settings, and change with each upgrade, so an existing machine must
+ * ignore changes to them. They are known in a preview. Whatever uses one waits until Image Factory
+ * has received the schematic, because it serves no image before that.
  */
 export interface ClusterNode {
   /** Also the name of the Kubernetes Node. */

@@ -18,10 +18,8 @@ function defineCommand(program: PhoebeCommand, name: string, usualFile: string):
   return program
     .command(name)
     .description(
-      `Issues a client certificate from the cluster's secrets, and writes a ${name} that only ` +
-        "you can read. The command does not contact the cluster. The certificate cannot be " +
-        "revoked. If the file already has a certificate that lasts longer, that certificate is " +
-        "kept unless you pass --ttl.",
+      `Writes a ${name} that only you can read, without contacting the cluster. Its certificate ` +
+        "cannot be revoked. An existing one that lasts longer is kept, unless you pass --ttl.",
     )
     .stackOption()
     .option(

@@ -12,13 +12,13 @@ export function documentCommands(program: PhoebeCommand): string[] {
     `[${code(command.name())}](#${fullName(command).replaceAll(" ", "-")})`,
     sentence(help.subcommandDescription(command)),
   ]);
-  const options = commands.flatMap(optionsOf).map(describeOption);
-  const isCommon = (option: string) => options.filter((each) => each === option).length > 2;
-  const shared = new Set(options.filter(isCommon));
+  const parameters = commands.flatMap(describeParameters);
+  const isCommon = (text: string) => parameters.filter((each) => each === text).length > 2;
+  const shared = new Set(parameters.filter(isCommon));
   return [
     table(["Command", "Description"], overview),
-    "## Shared options",
-    "Several commands accept these options, as their usage shows.",
+    "## Shared options and arguments",
+    "Several commands accept these, as their usage shows.",
     [...shared].join("\n"),
     ...commands.flatMap((command) => documentCommand(command, shared)),
   ];
@@ -35,26 +35,32 @@ const optionsOf = ({ options }: Command): Option[] => options.filter(({ hidden }
 const fullName = (command: Command): string =>
   command.parent ? `${fullName(command.parent)} ${command.name()}` : command.name();
 
-/** @param shared - The descriptions of the options that the page has already explained. */
+/** @param shared - The descriptions of the parameters that the page has already explained. */
 function documentCommand(command: PhoebeCommand, shared: ReadonlySet<string>): string[] {
-  const isShared = (option: Option) => shared.has(describeOption(option));
-  const ownOptions = optionsOf(command).filter((option) => !isShared(option));
-  const options = [
-    ...optionsOf(command)
-      .filter(isShared)
-      .map(({ flags }) => `[${flags.split(", ").at(-1)}]`),
-    ...(ownOptions.length > 0 ? ["[options]"] : []),
-  ];
-  const usage = help.commandUsage(command).replace("[options]", options.join(" "));
   return [
     `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
     sentence(command.description()),
-    ["```text", usage.replace(/ +/g, " ").trim(), "```"].join("\n"),
-    [...command.registeredArguments.map(describeArgument), ...ownOptions.map(describeOption)].join(
-      "\n",
-    ),
+    ["```text", usageOf(command, shared), "```"].join("\n"),
+    describeParameters(command)
+      .filter((text) => !shared.has(text))
+      .join("\n"),
   ];
 }
+
+/** Returns the usage with each shared option spelled out, because the section does not list it. */
+function usageOf(command: Command, shared: ReadonlySet<string>): string {
+  const all = optionsOf(command);
+  const words = all
+    .filter((option) => shared.has(describeOption(option)))
+    .map(({ flags }) => ` [${flags.split(", ").at(-1)}]`);
+  if (words.length < all.length) words.push(" [options]");
+  return help.commandUsage(command).replace(" [options]", words.join(""));
+}
+
+const describeParameters = (command: Command): string[] => [
+  ...command.registeredArguments.map(describeArgument),
+  ...optionsOf(command).map(describeOption),
+];
 
 const describeArgument = (argument: Argument): string =>
   `- ${code(argument.name())}: ${sentence(help.argumentDescription(argument))}`;
