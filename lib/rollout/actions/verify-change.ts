@@ -97,6 +97,7 @@ export async function verifyChange(
   const isUndo = baseline && rolloutChange && onlyUndoes(baseline, rolloutChange);
   const expected: Expectation = {
     config,
+    nextConfig: change.type === "upgrade" ? node.machineConfig : undefined,
     otherConfigs: [observedNode.active, ...configsOf(change)],
     before: before ?? newNodeHealth,
     usesRecordedHealth: mayRepairUnknownChange(attempt),

@@ -6,6 +6,7 @@
 import { isIP } from "node:net";
 import { describeCards, findLinkUses, hasNoLink, linkIdOf } from "../../machine-config/links.ts";
 import { addressOfCidr, staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
+import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetContains } from "../../util/address.ts";
 import { truncate } from "../../util/redact.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
@@ -69,6 +70,28 @@ export async function readLinkConditions(
     .filter((address) => !probeSubnet || subnetContains(probeSubnet, address))
     .map(addressCondition);
   return [...ofLinks, ...ofAddresses];
+}
+
+/**
+ * Like `readLinkConditions` for the active config, and adds the links that only `nextConfig` uses.
+ * An upgrade may rename a card that the same run is about to configure for the first time.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+export async function readNeededLinks(
+  context: ReadContext,
+  node: NodeRef,
+  active: string,
+  nextConfig: string | undefined,
+): Promise<Condition[]> {
+  const hasEdit = nextConfig !== undefined && changesBetween(active, nextConfig).length > 0;
+  const [now, next] = await Promise.all([
+    readLinkConditions(context, node, active),
+    hasEdit ? readLinkConditions(context, node, nextConfig) : [],
+  ]);
+  const isAdded = ({ type, subject }: Condition) =>
+    type === "LinkPresent" && !now.some((each) => each.subject.part === subject.part);
+  return [...now, ...next.filter(isAdded)];
 }
 
 const partOf = (card: string) => `link/${linkIdOf(card.startsWith("{") ? JSON.parse(card) : card)}`;

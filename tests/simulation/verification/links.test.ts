@@ -84,6 +84,23 @@ describe("an upgrade that renames a card", () => {
     await converge(sim);
   });
 
+  test.each([
+    ["", "v1.35.1"],
+    [", after a Kubernetes upgrade", "v1.35.2"],
+  ])("stops if the same run first configures the card%s", async (_, kubernetesVersion) => {
+    const sim = await withStorageCard("enp5s0np0");
+    setPatches(sim, () => []);
+    await converge(sim);
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion });
+    setPatches(sim, (number) => storageOn("enp5s0", number));
+    const run = await sim.up();
+    expectFailed(run, /lacks the link enp5s0 /);
+    const again = await sim.up();
+    expect([upgradedBy(run), again.outcome, upgradedBy(again)]).toEqual([["c1"], "failed", []]);
+    selectStorageByMac(sim);
+    await converge(sim);
+  });
+
   test("stops although the same run edits something else", async () => {
     const sim = await withStorageCard("enp5s0np0");
     sim.stack.talosVersion = "v1.14.2";
