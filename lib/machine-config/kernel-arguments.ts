@@ -35,18 +35,35 @@ function argumentsAddedBy(entries: readonly string[]): string[] {
   return [...new Set(all.filter((argument) => isAdded(argumentNameOf(argument))))];
 }
 
-/** Lists the arguments that a schematic, given as YAML, adds. Their values may be secret. */
-export const schematicArgumentsOf = (schematic: string) =>
-  argumentsAddedBy(schematicStringsAt(schematic, "customization", "extraKernelArgs"));
+/** Returns the name that an entry such as `-console` removes. Undefined for any other entry. */
+export const nameRemovedBy = (argument: string): string | undefined =>
+  /^-([^=]+)$/.exec(argument)?.[1];
+
+/**
+ * Lists the arguments that a schematic, given as YAML, adds, and then its removals, such as
+ * `-console`. The values may be secret.
+ */
+export function schematicArgumentsOf(schematic: string): string[] {
+  const entries = schematicStringsAt(schematic, "customization", "extraKernelArgs");
+  const removals = splitArguments(entries.join(" ")).filter(nameRemovedBy);
+  return [...argumentsAddedBy(entries), ...new Set(removals)];
+}
 
 /** Lists the arguments that a config adds at the installation. An upgrade does not read them. */
 export const configArgumentsOf = (config: string) =>
   argumentsAddedBy(stringsIn(readSetting(documentsIn(config), "kernelArguments")));
 
-/** Selects the `wanted` arguments that are not in a command line. */
+/**
+ * Selects the `wanted` arguments that are not in effect in a command line. A removal is in effect
+ * if each remaining argument of that name is itself wanted.
+ */
 export function missingFrom(commandLine: string, wanted: readonly string[]): string[] {
   const present = splitArguments(commandLine);
-  return wanted.filter((argument) => !present.includes(argument));
+  const otherNames = present.filter((each) => !wanted.includes(each)).map(argumentNameOf);
+  return wanted.filter((argument) => {
+    const removed = nameRemovedBy(argument);
+    return removed ? otherNames.includes(removed) : !present.includes(argument);
+  });
 }
 
 /**

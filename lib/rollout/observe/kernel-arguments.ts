@@ -10,6 +10,7 @@ import {
   grubGuide,
   grubIgnoresSchematic,
   missingFrom,
+  nameRemovedBy,
   schematicArgumentsOf,
 } from "../../machine-config/kernel-arguments.ts";
 import { commandLine } from "../../util/command-line.ts";
@@ -21,12 +22,13 @@ import type { NodeRef } from "../model/declared.ts";
 import { attempt } from "../model/wait.ts";
 
 /** A worker can report any schematic, and must fill neither its record nor the screen. */
-const maxArguments = 50;
+const maxMissing = 50;
 
 async function readMissingArguments({ talos }: ReadContext, node: NodeRef, schematic: string) {
-  const wanted = schematicArgumentsOf(schematic).slice(0, maxArguments);
+  const wanted = schematicArgumentsOf(schematic);
   if (wanted.length === 0) return [];
-  return missingFrom((await talos.kernelBoot(node.address)).commandLine, wanted);
+  const { commandLine: booted } = await talos.kernelBoot(node.address);
+  return missingFrom(booted, wanted).slice(0, maxMissing);
 }
 
 /**
@@ -43,9 +45,12 @@ export async function readKernelArgumentConditions(
   return (await readMissingArguments(context, node, schematic)).map((argument) => {
     // The part is stored in the cluster, and the argument may be secret.
     const part = `argument/${sha256(argument).slice(0, 6)}`;
+    const removed = nameRemovedBy(argument);
     return condition(nodeSubject(node, part), "KernelArgumentSet", {
       reason: "Missing",
-      message: `it has booted without its schematic's kernel argument ${showArgument(argument)}`,
+      message: removed
+        ? `it has booted with the kernel argument ${showArgument(removed)}, which its schematic removes`
+        : `it has booted without its schematic's kernel argument ${showArgument(argument)}`,
       isPermanent: true,
     });
   });

@@ -9,6 +9,7 @@ const schematics: Record<string, Json> = {
   iommu: withArguments("iommu=pt"),
   iommuTwice: withArguments("iommu=pt", "iommu=pt"),
   iommuOff: withArguments("iommu=off"),
+  noPti: withArguments("-pti"),
   oldLinkNames: withArguments("net.ifnames=0"),
   token: withArguments("agent.url=https://example.org/?token=Hunter2"),
   board: { overlay: { image: "siderolabs/sbc-raspberrypi", name: "rpi_generic" } },
@@ -52,4 +53,11 @@ export function grubArgumentsFor(
   if (!install || install.grubUseUKICmdline) return undefined;
   const preserved = running.filter((argument) => argument.startsWith("net.ifnames="));
   return [...(readsExtraArguments ? (install.extraKernelArgs ?? []) : []), ...preserved];
+}
+
+/** Returns the command line with these extra arguments, of which `-name` removes a default. */
+export function commandLineWith(extra: readonly string[]): string {
+  const defaults = ["talos.platform=metal", "slab_nomerge", "pti=on"];
+  const kept = defaults.filter((each) => !extra.includes(`-${each.split("=")[0]}`));
+  return [...kept, ...extra.filter((each) => !each.startsWith("-"))].join(" ");
 }

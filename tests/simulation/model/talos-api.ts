@@ -26,7 +26,7 @@ import {
 import { renderManifests } from "./manifests.ts";
 import { isOlder, type Oracle } from "./oracle.ts";
 import { noAnswer, type Process } from "./process.ts";
-import { schematicTextOf } from "./schematics.ts";
+import { commandLineWith, schematicTextOf } from "./schematics.ts";
 import * as status from "./talos-status.ts";
 
 const untrusted = new ClientError("untrusted", "tls: certificate signed by unknown authority");
@@ -175,7 +175,7 @@ class FakeTalosQueries implements TalosQueries {
 
   kernelBoot(address: string) {
     return this.query("kernelBoot", address, ({ kernelArguments, bootloader }) => ({
-      commandLine: ["talos.platform=metal slab_nomerge pti=on", ...kernelArguments].join(" "),
+      commandLine: commandLineWith(kernelArguments),
       bootedWithUki: bootloader === "sd-boot",
     }));
   }

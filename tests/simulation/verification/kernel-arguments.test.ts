@@ -81,6 +81,22 @@ describe("a new argument that GRUB ignores", () => {
     expectOnAll(sim, "iommu=pt");
   });
 
+  test("may be a removal, which is refused until GRUB uses the schematic", async () => {
+    const sim = await adding("noPti");
+    expectRefused(await sim.up(), "kernel-arguments", "check/kernel-arguments/c1");
+    sim.stack.patch(cure);
+    sim.stack.schematicId = "plain";
+    await converge(sim);
+    sim.stack.schematicId = "noPti";
+    await converge(sim);
+  });
+
+  test("may be a removal, which fails the first node if the plan could not tell", async () => {
+    const run = await (await addingUnnoticed("noPti")).up();
+    expectFailed(run, ["verification-failed", "argument pti, which its schematic removes"]);
+    expect(upgradedBy(run)).toEqual(["c1"]);
+  });
+
   test("may stay missing with the overrides that the refusal prints", async () => {
     const sim = await adding();
     await converge(sim, { allow: oneRunNamesOf(await sim.up()) });

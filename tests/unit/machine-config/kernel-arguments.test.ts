@@ -23,6 +23,15 @@ test.each([
   expect(missingFrom(defaults, wantedBy(entries))).not.toEqual([]);
 });
 
+test.each([
+  [["-console"], "console=tty0", ["-console"]],
+  [["-console"], "consoleblank=0", []],
+  [["-selinux", "selinux=0"], "selinux=1 selinux=0", ["-selinux"]],
+  [["-selinux", "selinux=0"], "selinux=0", []],
+])("of %j, the command line %j has ignored %j", (entries, booted, ignored) => {
+  expect(missingFrom(booted, wantedBy(entries))).toEqual(ignored);
+});
+
 test("a longer name or another value does not count", () => {
   expect(missingFrom("amd_iommu=on iommu=once", wantedBy(["iommu=on"]))).toEqual(["iommu=on"]);
 });
