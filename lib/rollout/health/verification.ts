@@ -5,7 +5,13 @@
 
 import { isVolumeSetting } from "../../machine-config/os-settings.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
-import { isAboutLinks, isEssential, isUnfinishedBoot, unmet } from "../model/conditions.ts";
+import {
+  isAboutLinks,
+  isEssential,
+  isUnfinishedBoot,
+  renderingFaultsIn,
+  unmet,
+} from "../model/conditions.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { stateIdOf } from "../model/skips.ts";
@@ -93,13 +99,27 @@ export const faultsOf = (
  * its own faults cannot be told from cluster-wide ones, and these faults also occur in clusters
  * that work.
  */
-const isOrdinaryWhenNew = ({ subject, type }: Condition) =>
-  // A Talos controller may wait for a CRD or an approver that Flux installs, or for a discovery
-  // service. The controller that renders the control plane's files is the exception: it waits for
-  // nothing, and if it fails, the static pods would not start after a reboot.
-  (type === "ControllerHealthy" && subject.part !== "k8s.RenderConfigsStaticPodController") ||
+const isOrdinaryWhenNew = (fault: Condition) =>
+  (fault.type === "ControllerHealthy" && !showsUnusableConfig(fault)) ||
   // An adopted node may have lacked the argument for years.
-  type === "KernelArgumentSet";
+  fault.type === "KernelArgumentSet";
+
+/**
+ * The controllers that carry out the settings of the network, the firewall, the kubelet and the
+ * control plane. They wait for nothing outside the node. Other controllers may wait for a CRD or an
+ * approver that Flux installs, or miss optional hardware. Volumes, modules and sysctls have their
+ * own conditions.
+ */
+const configControllers = /^(network\.\w+(Spec|Config|Chain)|k8s\.Kubelet(Spec|Config))Controller$/;
+
+/** Whether a failing controller shows that a part of the node's config is not in effect. */
+function showsUnusableConfig(fault: Condition): boolean {
+  const { part = "" } = fault.subject;
+  // The next boot would have no static pods, so even the first failure has to be waited out.
+  if (part === "k8s.RenderConfigsStaticPodController") return true;
+  const appliesConfig = configControllers.test(part) || renderingFaultsIn([fault]).length > 0;
+  return appliesConfig && fault.isPermanent === true;
+}
 
 /** Whether a node lacks a resource, such as a GPU, that its change may have removed on purpose. */
 export const isRemovedResource = ({ type, reason }: Condition) =>

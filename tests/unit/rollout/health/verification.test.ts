@@ -117,6 +117,19 @@ test.each([
   expect([verify(faults, { before: newNodeHealth }), verify(faults)]).toEqual([expected, fails]);
 });
 
+test.each([
+  ["network.RouteSpecController", fails],
+  ["network.NfTablesChainController", fails],
+  ["k8s.KubeletSpecController", fails],
+  ["k8s.ControlPlaneStaticPodController", fails],
+  ["k8s.ManifestApplyController", passes],
+  ["hardware.SystemInfoController", passes],
+])("if %s fails for good, a new node %s, but not if it may recover", (controller, expected) => {
+  const fault = nodeFault("n1", "ControllerHealthy", controller, "KeepsFailing");
+  expect(verify([{ ...fault, isPermanent: true }], { before: newNodeHealth })).toBe(expected);
+  expect(verify([fault], { before: newNodeHealth })).toBe(passes);
+});
+
 const disk = nodeFault("n1", "HardwarePresent", "disk/nvme0n1");
 const gpu = nodeFault("n1", "HardwarePresent", "nvidia.com/gpu");
 
