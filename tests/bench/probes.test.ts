@@ -20,8 +20,10 @@ test("the probes of a control plane node", async () => {
 
   // Without peers, the pod network's probe starts its server on the node itself.
   const probed = { node, config: active, peers: [], isReady: true };
+  // Without a mirror, the egress probe looks up the external name.
+  const applicable = allProbes.filter((type) => type !== "ExternalNamesResolve");
   const probe = async () =>
-    expect(await findRequiredProbes(context, probed, {})).toEqual(allProbes);
+    expect(await findRequiredProbes(context, probed, {})).toEqual(applicable);
   const samples: number[] = [];
   for (let round = 0; round < 9; round++) samples.push(await measureSeconds(probe));
 

@@ -20,6 +20,7 @@ import type { Stop } from "../stop/stop.ts";
 const trafficProbes: readonly ConditionType[] = [
   "PodReachable",
   "NamesResolve",
+  "ExternalNamesResolve",
   "EgressWorks",
   "KubeletAnswers",
 ];

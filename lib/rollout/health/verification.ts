@@ -137,7 +137,7 @@ const isMissingDisk = ({ type, subject }: KnownFault) =>
  */
 export const mayClearByItself = (fault: KnownFault) =>
   fault.type === "ImagePulls" ||
-  (fault.type === "EgressWorks" && fault.status === "Unknown") ||
+  (["EgressWorks", "ExternalNamesResolve"].includes(fault.type) && fault.status === "Unknown") ||
   fault.type === "TimeServerAnswers" ||
   (fault.type === "HardwarePresent" && !isMissingDisk(fault));
 

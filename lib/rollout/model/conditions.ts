@@ -91,14 +91,15 @@ export type ConditionType =
 
 // biome-ignore format: a table
 const probeTypes = [
-  "PodStarts",         // A new pod starts.
-  "ImagePulls",        // That pod's image can be pulled again.
-  "KubeletAnswers",    // An API server reaches the kubelet, for that pod's log.
-  "PodReachable",      // Full-size packets pass through a Service, to pods on other nodes.
-  "NamesResolve",      // A new pod resolves a name through the cluster's DNS.
-  "EgressWorks",       // A new pod connects to a host outside the cluster.
-  "TimeServerAnswers", // The node reaches a time server, as its next boot has to.
-  "EndpointAnswers",   // The cluster's endpoint accepts connections. `status` reads this too.
+  "PodStarts",            // A new pod starts.
+  "ImagePulls",           // That pod's image can be pulled again.
+  "KubeletAnswers",       // An API server reaches the kubelet, for that pod's log.
+  "PodReachable",         // Full-size packets pass through a Service, to pods on other nodes.
+  "NamesResolve",         // A new pod resolves a Service's full name and its short name.
+  "ExternalNamesResolve", // It resolves a name outside the cluster, if `EgressWorks` needs none.
+  "EgressWorks",          // A new pod connects to a host outside the cluster.
+  "TimeServerAnswers",    // The node reaches a time server, as its next boot has to.
+  "EndpointAnswers",      // The cluster's endpoint accepts connections. `status` reads this too.
 ] as const;
 /** What is tested around a change that may affect a service. probes/probes.ts names each type. */
 export type ProbeType = (typeof probeTypes)[number];

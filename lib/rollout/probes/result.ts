@@ -92,7 +92,8 @@ const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]>
 };
 
 /** Whether a probe fails by design in some clusters, such as air-gapped ones. */
-export const isOptional = (type: ProbeType) => type === "EgressWorks";
+export const isOptional = (type: ProbeType) =>
+  type === "EgressWorks" || type === "ExternalNamesResolve";
 
 /** Groups results by their meaning. Being optional, not required or accepted overrules the table. */
 export function judge(
@@ -148,6 +149,7 @@ export const probeNames: Record<ProbeType, string> = {
   KubeletAnswers: "kubelet-api",
   PodReachable: "pod-network",
   NamesResolve: "cluster-dns",
+  ExternalNamesResolve: "external-names",
   EgressWorks: "egress",
   TimeServerAnswers: "time-server",
   EndpointAnswers: "endpoint",

@@ -91,6 +91,34 @@ describe("traffic out", () => {
   });
 });
 
+describe.each(["198.51.100.9", "localhost"])("with a registry mirror at %s", (host) => {
+  async function withMirror() {
+    const mirrors = { "registry.k8s.io": { endpoints: [`http://${host}:5000`] } };
+    const sim = await smallCluster({ patches: [{ machine: { registries: { mirrors } } }] });
+    const { agents } = addReleases(sim);
+    declareChart(sim, "cilium", "harmless");
+    return { sim, isOriginal: () => agents.version === charts.original };
+  }
+
+  test("an edit fails if external names no longer resolve", async () => {
+    const { sim, isOriginal } = await withMirror();
+    sim.cluster.probePods.resolvesOutside = isOriginal;
+    await expectHaltUntilUndone(sim, "cannot resolve registry.k8s.io, although the node can");
+  });
+
+  test("external names need not resolve if they never did", async () => {
+    const { sim } = await withMirror();
+    sim.cluster.probePods.resolvesOutside = () => false;
+    expect(warningsOf(await converge(sim))).toEqual([]);
+  });
+});
+
+test("an edit is rolled back if short names no longer resolve", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch({ machine: { kubelet: { extraConfig: { clusterDomain: "home.internal" } } } });
+  expectFailed(await sim.up(), ["rolled-back", "cannot resolve short names"]);
+});
+
 describe("a LoadBalancer Service", () => {
   function addGateway({ cluster }: Simulation, fields: Partial<LoadBalancer> = {}) {
     const healthy = { answers: () => true, hasReadyPod: () => true };
@@ -106,6 +134,30 @@ describe("a LoadBalancer Service", () => {
     const { sim, isOriginal } = await withCiliumEdit();
     addGateway(sim, { [field]: isOriginal });
     await expectHaltUntilUndone(sim, fact);
+  });
+
+  test("fails an edit that closes one of its ports", async () => {
+    const { sim, isOriginal } = await withCiliumEdit();
+    const ports = [22, 25, 53, 80, 443];
+    addGateway(sim, { ports, answers: (port) => port !== 443 || isOriginal() });
+    await expectHaltUntilUndone(sim, "no longer answers this computer at 192.0.2.200:443");
+  });
+
+  test("may have a port that has never answered", async () => {
+    const { sim } = await withCiliumEdit();
+    addGateway(sim, { ports: [80, 443], answers: (port) => port === 80 });
+    expect(warningsOf(await converge(sim))).toEqual([]);
+  });
+
+  test.each([
+    [true, "succeeded"],
+    [false, "failed"],
+  ])("needs one open port at a new address: %s, %s", async (isOpen, outcome) => {
+    const { sim } = await withCiliumEdit();
+    const service = addGateway(sim, { ports: [80, 443] });
+    const answers = (port: number) => isOpen && port === 80;
+    sim.after("helm", () => Object.assign(service, { ip: "192.0.2.201", answers }));
+    expect((await sim.up()).outcome).toBe(outcome);
   });
 
   test("fails a run in which it loses its address, until that is accepted", async () => {

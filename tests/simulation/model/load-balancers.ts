@@ -2,13 +2,15 @@
 
 import type { Json } from "./machine-config.ts";
 
-/** A Service in the namespace `apps`, for port 80 of the workload with the same name. */
+/** A Service in the namespace `apps`, for the workload with the same name. */
 export interface LoadBalancer {
   name: string;
   ip: string | undefined;
   isLocal?: boolean;
+  /** The default is port 80. */
+  ports?: number[];
   /** Whether a connection from the operator's computer succeeds. */
-  answers(): boolean;
+  answers(port: number): boolean;
   hasReadyPod(): boolean;
   /** Whether Cilium renews the Lease. Absent if there is no Lease. */
   isAnnounced?(): boolean;
@@ -28,12 +30,12 @@ export function readLoadBalancers(all: readonly LoadBalancer[], path: string, no
   return { items: [lease("apiserver-c1", now - 5), ...announcements] };
 }
 
-const asService = ({ name, ip, isLocal }: LoadBalancer) => ({
+const asService = ({ name, ip, isLocal, ports = [80] }: LoadBalancer) => ({
   metadata: { namespace: "apps", name },
   spec: {
     type: "LoadBalancer",
     selector: { app: name },
-    ports: [{ port: 80, protocol: "TCP" }],
+    ports: ports.map((port) => ({ port, protocol: "TCP" })),
     externalTrafficPolicy: isLocal ? "Local" : "Cluster",
   },
   status: { loadBalancer: ip ? { ingress: [{ ip }] } : {} },
