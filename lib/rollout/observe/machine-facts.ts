@@ -14,7 +14,6 @@ import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { orUnknown } from "../model/wait.ts";
 import { listItems } from "./kubernetes.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
@@ -75,9 +74,7 @@ export async function readEditedNetwork(
   const addresses = Object.values(addressesByLink).flat();
   const before = await findLinkUses(active, links);
   const linkUses = await findLinkUses(declared, await withoutLinksCreatedBy(active, links));
-  const dhcpServers = enablesDhcp(declared)
-    ? undefined
-    : await orUnknown(talos.dhcpServers(address));
+  const dhcpServers = enablesDhcp(declared) ? undefined : await talos.dhcpServers(address);
   const present = { links, addresses, addressesByLink, dhcpServers };
   return { ...present, linkUses, active: { config: active, linkUses: before } };
 }

@@ -11,7 +11,7 @@ import { docLink } from "../../util/paths.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { type Finding, warning } from "../model/finding.ts";
+import { type Finding, refusalIf } from "../model/finding.ts";
 import type { ObservedNetwork } from "../observe/machine-facts.ts";
 import { edit } from "../stop/remedy.ts";
 
@@ -33,10 +33,11 @@ function reliesOnDhcp(config: string, kind: DhcpServer["kind"]): boolean {
 }
 
 /**
- * Warns of the name servers and time servers that end with a node's DHCP. Talos then falls back on
- * public servers, with which the probes pass although the LAN's names no longer resolve.
+ * Finds the name servers and time servers that end with a node's DHCP. Talos then falls back on
+ * public servers. The loss of name servers is refused, because the probes would pass although the
+ * LAN's names no longer resolve. A probe does test the new time server.
  */
-export function warnOfLostDhcpServers(
+export function findLostDhcpServers(
   { machineConfig: config, hasImageNetwork }: NodeSpec,
   { dhcpServers = [], linkUses, active }: ObservedNetwork,
 ): Finding[] {
@@ -59,7 +60,9 @@ export function warnOfLostDhcpServers(
   const unless = hasImageNetwork ? ", unless its platform or its image starts DHCP too" : "";
   const documents = byKind.map(([kind]) => `a ${documentFor(kind)}`).join(" and ");
   return [
-    warning(
+    refusalIf(
+      { check: "dhcp-name-servers", subject: "" },
+      !hasImageNetwork && lost.some(({ kind }) => kind === "name server"),
       `the edit ends DHCP, so the node loses ${lists.join(" and ")}${unless}`,
       edit(
         `Declare the servers in ${documents}. Otherwise Talos falls back on public servers. See ` +

@@ -3,7 +3,14 @@
 import { expect, test } from "vitest";
 import type { DhcpServer } from "../../../lib/clients/talos/api.ts";
 import { noAnswer } from "../model/process.ts";
-import { previewText, rewriteTalos, smallCluster, throwing } from "../support/helpers.ts";
+import {
+  converge,
+  expectRefused,
+  previewText,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "../support/helpers.ts";
 
 const lease: DhcpServer[] = [
   { kind: "name server", address: "192.0.2.1", link: "eth0" },
@@ -20,22 +27,37 @@ const bond = document("BondConfig", {
 const resolver = document("ResolverConfig", { nameservers: [{ address: "192.0.2.1" }] });
 const time = document("TimeSyncConfig", { ntp: { servers: ["192.0.2.2"] } });
 
-async function previewOf(patches: object[], read = () => lease) {
+async function withEdit(patches: object[], read = () => lease) {
   const sim = await smallCluster();
   rewriteTalos("dhcpServers", read);
   for (const patch of patches) sim.stack.patch(patch, "w1");
-  return previewText(sim);
+  return sim;
 }
 
-const both = "loses the name server 192.0.2.1 and the time server 192.0.2.2. Declare";
+const previewOf = async (...args: Parameters<typeof withEdit>) =>
+  previewText(await withEdit(...args));
+
+const both = "loses the name server 192.0.2.1 and the time server 192.0.2.2";
 
 test.each([
-  ["a bond", [bond], `${both} the servers in a ResolverConfig and a TimeSyncConfig.`],
+  ["a bond", [bond], "Declare the servers in a ResolverConfig and a TimeSyncConfig."],
   ["a legacy static address", [staticLegacy], both],
-  ["a bond with name servers", [bond, resolver], "loses the time server 192.0.2.2. Declare"],
-  ["a bond with time servers", [bond, time], "loses the name server 192.0.2.1. Declare"],
-])("%s gets a warning with the servers that are lost", async (_, patches, text) => {
-  expect(await previewOf(patches)).toContain(text);
+  ["a bond with time servers", [bond, time], /loses the name server 192.0.2.1(?! and)/],
+])("%s is refused, with the servers that are lost", async (_, patches, text) => {
+  const { error } = await (await withEdit(patches)).up();
+  expect(error.replace(/\s+/g, " ")).toMatch(text);
+});
+
+test("the loss of the name servers is refused, until that is accepted", async () => {
+  const sim = await withEdit([staticLegacy]);
+  expectRefused(await sim.up(), "dhcp-name-servers", "check/dhcp-name-servers");
+  await converge(sim, { allow: ["check/dhcp-name-servers"] });
+});
+
+test("the loss of only the time server causes a warning", async () => {
+  const sim = await withEdit([staticLegacy, resolver]);
+  expect(await previewText(sim)).toContain("loses the time server 192.0.2.2. Declare");
+  await converge(sim);
 });
 
 test.each([
@@ -43,21 +65,28 @@ test.each([
   ["the node does not set its clock", [bond, resolver, { machine: { time: { disabled: true } } }]],
   ["another link is edited", [legacyLink({ interface: "eth1", addresses: ["198.51.100.2/24"] })]],
 ])("there is no warning if %s", async (_, patches) => {
-  expect(await previewOf(patches)).not.toContain("ends DHCP");
+  const text = await previewOf(patches);
+  expect(text).toContain("w1");
+  expect(text).not.toContain("ends DHCP");
 });
 
 test("there is no warning if the bond asks for DHCP", async () => {
   const sim = await smallCluster();
   for (const patch of [bond, document("DHCPv4Config", { name: "bond0" })])
     sim.stack.patch(patch, "w1");
-  expect(await previewText(sim)).not.toContain("ends DHCP");
+  const text = await previewText(sim);
+  expect(text).toContain("DHCPv4Config");
+  expect(text).not.toContain("ends DHCP");
 });
 
-test.each([
-  ["the lease has no servers", () => []],
-  ["the lease cannot be read", throwing(noAnswer)],
-])("the edit is planned without a warning if %s", async (_, read) => {
-  const text = await previewOf([bond], read);
+test("the edit is not applied while the lease cannot be read", async () => {
+  const sim = await withEdit([staticLegacy], throwing(noAnswer));
+  expect((await sim.up()).outcome).toBe("failed");
+  expect(sim.machine("w1").active?.text).not.toContain("192.0.2.21/24");
+});
+
+test("the edit is planned without a warning if the lease has no servers", async () => {
+  const text = await previewOf([bond], () => []);
   expect(text).toContain("BondConfig");
   expect(text).not.toContain("ends DHCP");
 });
