@@ -47,7 +47,7 @@ export async function waitForReboot(
   await waitFor(context, `${nameOf(node)} to come back`, check, {
     code: "node-not-back",
     // Each attempt is a single request, and the whole rollout waits for its answer.
-    maxPauseSeconds: 2,
+    maxPauseSeconds: 1,
     nodes: [node],
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
