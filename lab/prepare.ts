@@ -125,7 +125,8 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
     "shift",
     execIfNamed("command"),
     ...(buildsKubernetesPlugin() ? [execIfNamed("kubernetes")] : []),
-    `export NODE_COMPILE_CACHE=${quote(join(projectRoot, "node_modules/.cache/node"))}`,
+    // The program inherits this cache, and must not share that of the steps (check-nodejs.mjs).
+    `export NODE_COMPILE_CACHE=${quote(join(projectRoot, "node_modules/.cache/program"))}`,
     `exec node "${packageScript("lab/plugins/$plugin.ts")}" "$@"`,
   ]);
 }

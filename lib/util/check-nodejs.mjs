@@ -30,16 +30,19 @@ if (!isSupported) {
   process.exit(1);
 }
 
-// Compiled code is kept between runs, which halves the time that Node.js takes to start.
-module.enableCompileCache(`${nodeModules}/.cache/node`);
+// Pulumi passes --monitor to the program.
+const isProgram = process.argv.includes("--monitor");
+
+// Compiled code is kept between runs, which halves the time that Node.js takes to start. The program
+// has its own cache: Pulumi's SDK sets a flag of V8, and V8 rejects code compiled with other flags.
+module.enableCompileCache(`${nodeModules}/.cache/${isProgram ? "program" : "node"}`);
 
 // Unlike Go, the gRPC library of Pulumi's SDK applies https_proxy to loopback addresses too. It
 // would send the unencrypted connection to the engine, with its secrets, to the proxy.
 process.env.no_grpc_proxy = `127.0.0.1,${process.env.no_grpc_proxy ?? process.env.no_proxy ?? ""}`;
 
-// Pulumi passes --monitor to the program. With ts-node, positions are wrong without source maps.
-if (process.argv.includes("--monitor") && process.env.PULUMI_NODEJS_TYPESCRIPT !== "true")
-  skipSourceMapSupport();
+// With ts-node, positions are wrong without source maps.
+if (isProgram && process.env.PULUMI_NODEJS_TYPESCRIPT !== "true") skipSourceMapSupport();
 
 /**
  * Keeps Pulumi's SDK from loading source-map-support, for which it has no option. The SDK formats
