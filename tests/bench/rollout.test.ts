@@ -153,8 +153,8 @@ async function upgradeWithTalosctl(lab: Lab, stack: Stack): Promise<void> {
 }
 
 test.each([
-  ["fast", "2.00"],
-  ["realistic", "1.15"],
+  ["fast", "1.50"],
+  ["realistic", "1.10"],
 ])("a Talos upgrade of %s machines", async (speed, target) => {
   const lab = await startFourMachines();
   await lab.upWithoutCheck(asUser);
