@@ -29,7 +29,12 @@ interface Stage {
    * Their output is printed when they end.
    */
   readonly background?: boolean;
+  /** Milliseconds after which the stage is killed, and fails. Vitest has its own limits. */
+  readonly timeout?: number;
 }
+
+/** For tools that take seconds and print nothing meanwhile, so that a hang would go unnoticed. */
+const timeout = 600_000;
 
 const clientTools = [talosctl(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
 const toolFolders = {
@@ -43,9 +48,9 @@ const go = (...args: string[]) => ["go", "-C", "lab/machines", ...args, "./..."]
 const suites: Record<string, Record<string, Stage>> = {
   fast: {
     // Each further checker would work out the shared types again.
-    types: { command: ["tsc", "-p", ".", "--checkers", "1"] },
-    lint: { command: ["biome", "check"] },
-    unused: { command: ["knip"] },
+    types: { command: ["tsc", "-p", ".", "--checkers", "1"], timeout },
+    lint: { command: ["biome", "check"], timeout },
+    unused: { command: ["knip"], timeout },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
     unit: { command: vitest("unit*", `--maxWorkers=${Math.min(availableParallelism(), 8)}`) },
   },
@@ -88,7 +93,7 @@ const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 let received: NodeJS.Signals | undefined;
 
 /** Returns whether a command succeeded. Signals are forwarded to it. */
-async function execute({ command, tools, background }: Stage): Promise<boolean> {
+async function execute({ command, tools, background, timeout }: Stage): Promise<boolean> {
   const env = {
     ...(command[0] === "go" ? goEnvironment : {}),
     ...(tools ? { PATH: `${toolFolders[tools]}:${process.env.PATH}`, LAB_TOOLS: toolCache } : {}),
@@ -102,6 +107,9 @@ async function execute({ command, tools, background }: Stage): Promise<boolean> 
     all: true,
     reject: false,
     forceKillAfterDelay: false,
+    timeout,
+    // Biome's launcher does not pass on a signal to Biome.
+    killDescendants: timeout !== undefined,
   });
 
   const forward = (signal: NodeJS.Signals) => {
