@@ -12,6 +12,7 @@ import { basename, join, resolve } from "node:path";
 import pMap from "p-map";
 import semver from "semver";
 import { downloadInto } from "../../lib/clients/net/download.ts";
+import { abortOnSignals } from "../../lib/clients/system.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import {
   defaultVersions,
@@ -183,7 +184,11 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
   await registerSecureSettings(stack);
-  const exitCode = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
+  // This process has to outlive Pulumi, which dies if it writes to a pipe that has no reader. Its
+  // plugins would then keep running.
+  const cancelled = abortOnSignals();
+  const exitCode = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env, cancelled);
+  cancelled.throwIfAborted();
   saveStatus(resultsFolder, "preview.txt", exitCode === 0 ? "passed" : "failed");
   // Pulumi's preview of a blocked plan succeeds, although its update cannot.
   const plan = parseJson(readIfPresent(env.PHOEBE_SAVE_PLAN) ?? "");
@@ -224,8 +229,9 @@ async function runAndRecord(
   program: string,
   args: readonly string[],
   env?: Record<string, string>,
+  cancelSignal?: AbortSignal,
 ): Promise<number | undefined> {
-  const { output, errors, exitCode } = await runAndShow(program, args, env);
+  const { output, errors, exitCode } = await runAndShow(program, args, env, cancelSignal);
   // The diff that `render` prints is only for the log. The comment is made from the saved data.
   writeFileSync(join(resultsFolder, file), `${file === "render.txt" ? errors : output}\n`);
   return exitCode;

@@ -33,8 +33,8 @@ export async function killUpAt(lab: Lab, pattern: RegExp): Promise<void> {
       message: "orphaned processes",
     })
     .toEqual([]);
-  // Pulumi's plugins check only every five minutes that their engine is alive. Some may have just
-  // exited, so `kill` may fail.
+  // Pulumi's plugins outlive their engine, and the command plugin does so for ever. Some may have
+  // just exited, so `kill` may fail.
   const plugins = findLabProcesses(lab, "/pulumi-resource-").map(({ pid }) => String(pid));
   if (plugins.length > 0) await lab.spawn("sh", ["-c", `kill ${plugins.join(" ")}`]);
   await lab.run("pulumi", "cancel", "--yes");

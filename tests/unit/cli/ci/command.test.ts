@@ -54,6 +54,21 @@ test("by default, ci preview does not let a stack run a command to fetch its sec
   expect(readFileSync(join(root, "out/preview.txt"), "utf8")).toBe("[]\n");
 });
 
+test.each([
+  ["INT", 130],
+  ["TERM", 143],
+])("after SIG%s, ci preview reads Pulumi's output until Pulumi has ended", async (signal, code) => {
+  const script = `#!/bin/sh
+    trap '/bin/sleep 0.2; echo closed the plugins; exit 1' TERM
+    kill -${signal} $PPID
+    for _ in 1 2 3 4 5 6 7 8 9 10; do /bin/sleep 1; done`;
+  const root = project({ pulumi: script });
+  chmodSync(join(root, "pulumi"), 0o755);
+  const { stdout, exitCode } = await phoebe(root, ["ci", "preview", "out"], { PATH: root });
+  expect([stdout, exitCode]).toEqual([expect.stringContaining("closed the plugins"), code]);
+  expect(readFileSync(join(root, "out/preview.txt.status"), "utf8")).toBe("did not finish");
+});
+
 describe("ci preview with an encrypted setting", () => {
   const endpoint = "https://hidden.example:6443";
   const config = { "phoebe:endpoint": { value: endpoint, secret: true } };
