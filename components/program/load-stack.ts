@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
-import { recordPulumiInvocation } from "../../lib/clients/pulumi-process.ts";
+import { assertStopsOnError, recordPulumiInvocation } from "../../lib/clients/pulumi-process.ts";
 import { parseCluster } from "../../lib/config/cluster.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import {
@@ -67,6 +67,7 @@ export async function loadStack(): Promise<LoadedStack> {
 const loadSelectedStack = oncePerRun(async (): Promise<LoadedStack> => {
   registerCredentials(process.env);
   recordPulumiInvocation();
+  assertStopsOnError();
   const previews = readConfirmedPreviews();
   const settings = readSettings();
   const secureValues = readSecureValues();

@@ -5,6 +5,7 @@ import { readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { parseArgs } from "node:util";
 import { recordInvocation } from "../util/command-line.ts";
+import { UserError } from "../util/errors.ts";
 
 /** A running process. */
 export interface ProcessInfo {
@@ -36,8 +37,13 @@ export function becomeFrontEnd(subcommand: "up" | "preview"): ProcessInfo {
   const { pid, ppid: parent } = process;
   const startTime = describeProcess(pid)?.startTime ?? "unknown";
   const self = { pid, parent, name: "phoebe", startTime, subcommand };
-  process.env.PHOEBE_FRONT_END = JSON.stringify(self);
+  Object.assign(process.env, describeFrontEnd(self));
   return self;
+}
+
+/** Returns the variable from which the program learns of its front end. */
+export function describeFrontEnd(frontEnd: ProcessInfo): NodeJS.ProcessEnv {
+  return { PHOEBE_FRONT_END: JSON.stringify(frontEnd) };
 }
 
 /** Returns the `phoebe up` or `phoebe preview` that has started Pulumi, even if it has exited. */
@@ -59,7 +65,7 @@ export function readPulumiOptions(): ReturnType<typeof parsePulumiOptions> {
   }
 }
 
-/** Finds `--stack` and `--expect-no-changes` among the arguments of Pulumi's CLI. */
+/** Finds the options that matter to phoebe among the arguments and variables of Pulumi's CLI. */
 export function parsePulumiOptions(args: readonly string[]) {
   const options = {
     stack: { type: "string", short: "s" },
@@ -67,11 +73,33 @@ export function parsePulumiOptions(args: readonly string[]) {
   } as const;
   const { values } = parseArgs({ args: [...args], options, strict: false });
   const expectation = values["expect-no-changes"] ?? process.env.PULUMI_OPTION_EXPECT_NO_CHANGES;
+  const continuation =
+    values["continue-on-error"] ??
+    process.env.PULUMI_OPTION_CONTINUE_ON_ERROR ??
+    process.env.PULUMI_CONTINUE_ON_ERROR;
   return {
     // Pulumi also accepts `-s=name`.
     stack: typeof values.stack === "string" ? values.stack.replace(/^=/, "") : undefined,
-    expectsNoChanges: /^(true|1)$/i.test(String(expectation)),
+    expectsNoChanges: isOn(expectation),
+    continuesOnError: isOn(continuation),
   };
+}
+
+const isOn = (value: unknown): boolean => /^(true|1)$/i.test(String(value));
+
+/**
+ * Refuses `--continue-on-error`. Pulumi 3.279.0 can crash with it during a halt, which leaves the
+ * stack locked and its plugins running.
+ *
+ * @throws {UserError} If the option is set.
+ */
+export function assertStopsOnError({ continuesOnError } = readPulumiOptions()): void {
+  if (!continuesOnError) return;
+  throw new UserError(
+    "Nothing was changed, because --continue-on-error can crash Pulumi when a rollout halts.\n" +
+      "Remove the option. If a variable has set it, unset PULUMI_CONTINUE_ON_ERROR and\n" +
+      "PULUMI_OPTION_CONTINUE_ON_ERROR.",
+  );
 }
 
 /** Makes advice repeat the `--stack` of Pulumi's CLI, unless a command of phoebe has started it. */

@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { afterEach, expect, test, vi } from "vitest";
-import { parsePulumiOptions } from "../../../lib/clients/pulumi-process.ts";
+import { assertStopsOnError, parsePulumiOptions } from "../../../lib/clients/pulumi-process.ts";
 import { commandLine, recordInvocation } from "../../../lib/util/command-line.ts";
 import { projectRoot } from "../../../lib/util/paths.ts";
 
@@ -35,7 +35,19 @@ test.each([
   ["preview --expect-no-changes --diff", undefined, true],
   ["preview --expect-no-changes=false", undefined, false],
 ])("pulumi %s has the stack %s, and expects no changes: %s", (args, stack, expectsNoChanges) => {
-  expect(parsePulumiOptions(args.split(" "))).toEqual({ stack, expectsNoChanges });
+  expect(parsePulumiOptions(args.split(" "))).toMatchObject({ stack, expectsNoChanges });
+});
+
+test.each([
+  ["up --continue-on-error --yes", undefined, true],
+  ["up", "true", true],
+  ["up --continue-on-error=false", "true", false],
+  ["up", undefined, false],
+])("pulumi %s, with PULUMI_CONTINUE_ON_ERROR=%s, is refused: %s", (args, variable, isRefused) => {
+  vi.stubEnv("PULUMI_CONTINUE_ON_ERROR", variable);
+  const check = () => assertStopsOnError(parsePulumiOptions(args.split(" ")));
+  if (isRefused) expect(check).toThrow("Remove the option");
+  else expect(check).not.toThrow();
 });
 
 test("no module builds a command while it is loaded, before the stack is known", () => {

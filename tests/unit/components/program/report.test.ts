@@ -25,7 +25,11 @@ async function endPreview(
   vi.clearAllMocks();
   await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "home", true);
   vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
-  vi.mocked(readPulumiOptions).mockReturnValue({ stack: undefined, expectsNoChanges });
+  vi.mocked(readPulumiOptions).mockReturnValue({
+    stack: undefined,
+    expectsNoChanges,
+    continuesOnError: false,
+  });
   const observed = {
     nodes: new Map([["c1", { state: "unreachable", reason: "timeout" } as const]]),
     api: { state: "unknown", reason: "timeout" } as const,
