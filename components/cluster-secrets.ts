@@ -5,6 +5,7 @@ import {
   kubernetesCredentials,
   talosCredentials,
   userCredentials,
+  validityOf,
 } from "../lib/config/secrets/certificates.ts";
 import { isControlPlane, type NodeRef } from "../lib/rollout/model/declared.ts";
 
@@ -40,9 +41,12 @@ export class ClusterSecrets extends pulumi.ComponentResource {
     this.kubernetesCredentials = pulumi.secret(kubernetesCredentials(bundle));
     const endpoints = nodes.filter(isControlPlane).map(({ address }) => address);
     const addresses = nodes.map(({ address }) => address);
-    this.talosconfig = pulumi.secret(
-      talosconfigFor(clusterName, endpoints, addresses, userCredentials(bundle)),
-    );
-    this.registerOutputs({ clusterId: bundle.cluster.id });
+    const user = userCredentials(bundle);
+    this.talosconfig = pulumi.secret(talosconfigFor(clusterName, endpoints, addresses, user));
+    this.registerOutputs({
+      clusterId: bundle.cluster.id,
+      // Pulumi's events hide secrets, so only this date tells `phoebe up` of a renewal.
+      talosconfigExpiry: new Date(validityOf(user).until).toISOString(),
+    });
   }
 }

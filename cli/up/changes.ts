@@ -44,17 +44,42 @@ const isInternal = (step: StepEventMetadata) =>
   step.type.startsWith("phoebe:index:") ||
   helperUrns.some((pattern) => pattern.test(step.urn));
 
-/** Lists what Pulumi records although it calls the resource unchanged. */
+/** The resources whose outputs are compared. `ClusterSecrets` tells when the talosconfig renews. */
+const typesWithOutputs = [stackType, "phoebe:index:ClusterSecrets"];
+
+/**
+ * Lists what Pulumi records although it calls the resource unchanged. Its events do not include a
+ * resource's dependencies.
+ */
 function findRecordedChanges({ step, state }: Change): string[] {
   const differing = (keys: string[], ...path: string[]) =>
     keys.filter(
       (key) => !isDeepStrictEqual(valueAt(step.old, ...path, key), valueAt(step.new, ...path, key)),
     );
-  if (step.type !== stackType) return differing(["protect", "retainOnDelete"]);
+  const oldUrn = step.old?.urn ?? step.urn;
+  if (oldUrn !== step.urn) return [`moved from ${oldUrn.split("::").slice(2).join(" ")}`];
+  if (!typesWithOutputs.includes(step.type)) return differing(["protect", "retainOnDelete"]);
   // The outputs are only known once the program has ended.
   if (state !== "done") return [];
   const outputs = Object.keys({ ...step.old?.outputs, ...step.new?.outputs });
   return differing(outputs, "outputs").map((name) => `output ${name}`);
+}
+
+/** How Pulumi marks a secret. It is `specialSecretSig` in the SDK, which is slow to load. */
+const secretSignature = "1b47061264138c4ac30d75fd1eb44270";
+
+/**
+ * Lists the stack's outputs that may change unnoticed, because the events hide their secrets. A new
+ * kubeconfig or talosconfig is noticed, because another resource changes with it.
+ */
+export function listHiddenOutputs(changes: readonly Change[]): string[] {
+  const stack = changes.find(({ step, isRefresh }) => step.type === stackType && !isRefresh);
+  const {
+    kubeconfig: _kubeconfig,
+    talosconfig: _talosconfig,
+    ...own
+  } = stack?.step.new?.outputs ?? {};
+  return Object.keys(own).filter((name) => JSON.stringify(own[name]).includes(secretSignature));
 }
 
 /** Whether an operation changes a resource, or what Pulumi's state says about it. */
@@ -106,6 +131,15 @@ function notesOf(change: Change): readonly string[] {
   }
   if (isAppStep(step)) return [step.op === "create" ? "unless it exists" : "what it lacks"];
   return step.detailedDiff ? Object.keys(step.detailedDiff) : (step.diffs ?? []);
+}
+
+/** Returns the changes that do more to a resource than any of the changes that were shown. */
+export function findUnseen(changes: readonly Change[], shown: readonly Change[]): Change[] {
+  const covers = (seen: Change, change: Change) =>
+    seen.step.urn === change.step.urn &&
+    verbOf(seen) === verbOf(change) &&
+    notesOf(change).every((note) => notesOf(seen).includes(note));
+  return changes.filter((change) => !shown.some((seen) => covers(seen, change)));
 }
 
 /**

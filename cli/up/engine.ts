@@ -3,7 +3,8 @@
  *
  * Pulumi unlocks its state only if it ends in good order. It does not do so after the SIGHUP of a
  * closed terminal, or when it writes to a pipe that has no reader. So it runs in a session of its
- * own, writes to an unlinked file, and gets one SIGINT however this process ends.
+ * own, writes to an unlinked file, and gets one SIGINT however this process ends. Ctrl-Z does not
+ * reach that session, so it suspends only the screen.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -31,13 +32,17 @@ export interface Engine {
   terminate(): void;
 }
 
-/** Starts Pulumi in the project's folder. Neither it nor its children can prompt in the terminal. */
-export function startEngine(args: Arguments): Engine {
+/**
+ * Starts Pulumi in the project's folder. Neither it nor its children can prompt in the terminal.
+ *
+ * @param env - Variables in addition to those of this process.
+ */
+export function startEngine(args: Arguments, env?: NodeJS.ProcessEnv): Engine {
   const output = openUnlinkedFile("");
   const all = argv`${args} --json --non-interactive --color=never`;
   const child = spawn("/bin/sh", ["-c", launcher, "sh", ...all], {
     cwd: projectRoot,
-    env: { ...process.env, PULUMI_ENABLE_STREAMING_JSON_PREVIEW: "true" },
+    env: { ...process.env, ...env, PULUMI_ENABLE_STREAMING_JSON_PREVIEW: "true" },
     detached: true,
     stdio: ["pipe", output, output],
   });
@@ -71,11 +76,15 @@ export function startEngine(args: Arguments): Engine {
 }
 
 /**
- * Ends the plugins that remain in Pulumi's session. Pulumi leaves them running if it is killed, and
- * occasionally leaves its language host after a short run. This needs Linux's pkill.
+ * Ends the plugins that remain in Pulumi's session, and interrupts the commands that they run, as
+ * Pulumi does when it closes a plugin. Pulumi leaves them running if it is killed, and occasionally
+ * leaves its language host after a short run. This needs Linux's pkill.
  */
 function endPlugins(session: number): void {
-  spawnSync("pkill", ["-s", String(session), "^pulumi-"], { stdio: "ignore" });
+  const signal = (name: string, ...pattern: string[]) =>
+    spawnSync("pkill", [`-${name}`, "-s", String(session), ...pattern], { stdio: "ignore" });
+  const hadPlugins = signal("TERM", "^pulumi-").status === 0;
+  if (hadPlugins) signal("INT");
 }
 
 function parseLine(line: string): EngineEvent | string {

@@ -26,13 +26,15 @@ const stopping = "Stopping. Another Ctrl-C stops at once, but may leave work unr
  * Runs Pulumi until it exits. A signal or a closed output cancels the run.
  *
  * @param liveLines - Returns what a terminal shows meanwhile. It is also called for a pipe.
+ * @param env - Further variables for Pulumi.
  */
 export async function followPulumi(
   screen: Screen,
   args: Arguments,
   liveLines: (report: EngineReport) => string[],
+  env?: NodeJS.ProcessEnv,
 ): Promise<RunResult> {
-  const engine = startEngine(args);
+  const engine = startEngine(args, env);
   const interruption = listenForInterruption(engine);
   const report = new EngineReport();
 

@@ -90,6 +90,28 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
     expect(await lab.run("phoebe", "up", "--yes")).toMatch(/DELETE +\S+ old: done/);
   });
 
+  await step("a new value of a secret output is stored", async () => {
+    const declareToken = (value: string) =>
+      declare(
+        { dns: { create: ":" }, vm: { stdin: "b" } },
+        `export const token = (await import("@pulumi/pulumi")).secret("${value}");`,
+      );
+    declareToken("first");
+    await lab.run("phoebe", "up", "--yes");
+    declareToken("second");
+    const { text } = await confirmAfter(lab, () => {});
+    expect(text).toContain("only stores secret outputs: token");
+    expect(await lab.run("pulumi", "stack", "output", "token", "--show-secrets")).toBe("second");
+  });
+
+  await step("an edit during the question is not applied unseen", async () => {
+    declare({ dns: {}, vm: { stdin: "b" } });
+    const { exitCode, text } = await confirmAfter(lab, () => declare({ dns: {} }));
+    expect(text).toMatch(/more than the plan showed:\s+DELETE +command:local:Command vm/);
+    expect(exitCode).toBe(1);
+    expect(await state()).toContain("::vm");
+  });
+
   await step("what a colleague adds during the question is not deleted", async () => {
     declare({});
     const { exitCode, text } = await confirmAfter(lab, async () => {
@@ -149,12 +171,11 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
   });
 
   await step("after Pulumi was killed, one warning mentions its unfinished work", async () => {
-    declare({ waiting: { ...waiting, update: waiting.create } });
+    declare({ waiting: { ...waiting, update: `touch ${marker}; exec sleep 600` } });
     const run = lab.spawn("phoebe", ["up", "--yes"]);
     await untilStarted();
     const refusal = await lab.spawn("phoebe", ["up"]);
     process.kill(Number(/process (\d+)/.exec(refusal.all)?.[1]), "SIGKILL");
-    endWait();
     await run;
     await lab.run("pulumi", "cancel", "--yes");
     declare({});

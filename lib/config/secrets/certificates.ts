@@ -114,7 +114,8 @@ function issueWithNewKey(
   });
 }
 
-function validityOf({ crt }: Pick<CertificateAuthority, "crt">) {
+/** Returns when a certificate's validity begins and ends, in milliseconds since the Unix epoch. */
+export function validityOf({ crt }: Pick<CertificateAuthority, "crt">) {
   const { validFromDate, validToDate } = new X509Certificate(Buffer.from(crt, "base64"));
   return { from: validFromDate.getTime(), until: validToDate.getTime() };
 }
