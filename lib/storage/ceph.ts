@@ -78,7 +78,8 @@ export const ceph: StorageSystem = {
     allows:
       "Lets the run continue while this Ceph health check fails. **This can lose data.** For " +
       "`PG_DEGRADED`, the limit is the number of degraded placement groups plus the number of " +
-      "undersized placement groups. phoebe still waits for Rook's PodDisruptionBudgets",
+      "undersized placement groups. For other checks, it is the count in Ceph's message. phoebe " +
+      "still waits for Rook's PodDisruptionBudgets",
     mayBePermanent: false,
   },
   overrideRisk: "can lose data",
@@ -102,9 +103,24 @@ export const ceph: StorageSystem = {
     const [namespace = ""] = part.split("/");
     const app = daemonsByCheck[reason];
     const pods = app ? await listPodsIn(namespace) : [];
-    return pods.filter(({ metadata }) => metadata.labels?.app === app).map((pod) => ({ pod }));
+    return daemonsIn(pods, app);
+  },
+
+  async listCopies({ list, listPodsIn }) {
+    const listIn = async (cluster: CephCluster) => {
+      const pods = await listPodsIn(cluster.metadata.namespace);
+      const name = qualifiedName(cluster);
+      return [
+        { name: `the OSDs of ${name}`, copies: daemonsIn(pods, "rook-ceph-osd") },
+        { name: `the monitors of ${name}`, copies: daemonsIn(pods, "rook-ceph-mon") },
+      ];
+    };
+    return (await Promise.all((await listLocalClusters(list)).map(listIn))).flat();
   },
 };
+
+const daemonsIn = (pods: readonly Pod[], app: string | undefined) =>
+  pods.filter(({ metadata }) => metadata.labels?.app === app).map((pod) => ({ pod }));
 
 async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
@@ -125,22 +141,20 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
 
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
-    .map(
-      ([check, { message }]): StorageProblem => ({
+    .map(([check, { message }]): StorageProblem => {
+      const blocks = blockingChecks.includes(check) || blockingErrors.test(check);
+      return {
         ...common,
         part: `${part}/${check}`,
         reason: check,
         message,
-        ...sizeOf(message),
-        waitPolicy:
-          blockingChecks.includes(check) || blockingErrors.test(check)
-            ? "until-stalled"
-            : "no-wait",
+        ...(blocks && sizeOf(message)),
+        waitPolicy: blocks ? "until-stalled" : "no-wait",
         // Rook replaces a lost monitor after ten minutes.
         delaySeconds: check === "MON_DOWN" ? 900 : undefined,
         blocksSecondDrain: message.includes("undersized") ? describeUndersized(cluster) : undefined,
-      }),
-    );
+      };
+    });
   if (health === "HEALTH_ERR" && problems.length === 0)
     problems.push({ ...common, reason: "HEALTH_ERR", message: "its health is HEALTH_ERR" });
   // An old status only causes a warning, because its age depends on two computers' clocks. The
@@ -172,6 +186,7 @@ function describeUndersized({ metadata, spec }: CephCluster): DrainBlocker | und
  * data redundancy: 12/345 objects degraded (3.478%), 4 pgs degraded, 32 pgs undersized`. The
  * placement groups are added up, so that a recovery lowers the sum even if another pool is always
  * undersized. Both object numbers count replicas. Rook does not publish whether Ceph is recovering.
+ * Any other summary begins with its count, such as `2/5 mons down` or `3 scrub errors`.
  *
  * @see https://github.com/rook/rook/blob/master/pkg/operator/ceph/cluster/cephstatus.go
  */
@@ -180,8 +195,9 @@ function sizeOf(
 ): Pick<StorageProblem, "count" | "remaining" | "total" | "mayBeRecovering"> {
   const groups = [...summary.matchAll(/(\d+) pgs? /g)].reduce((sum, [, n]) => sum + Number(n), 0);
   const [, objects, total] = /(\d+)(?:\/(\d+))? objects degraded/.exec(summary) ?? [];
+  const leading = objects ? 0 : Number.parseInt(summary, 10);
   return {
-    count: groups || undefined,
+    count: groups || leading || undefined,
     remaining: objects ? Number(objects) : undefined,
     total: total ? Number(total) : undefined,
     // Degraded data may recover by itself, unless a placement group is undersized, which means that

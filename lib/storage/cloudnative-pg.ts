@@ -76,6 +76,18 @@ export const cloudNativePg: StorageSystem = {
     }));
   },
 
+  async listCopies({ list, listPodsIn }) {
+    const clusters = (await list<Cluster>("clusters")).filter(({ spec }) => spec.instances > 1);
+    const namespaces = new Set(clusters.map(({ metadata }) => metadata.namespace));
+    const pods = (await Promise.all([...namespaces].map(listPodsIn))).flat();
+    return clusters.map((cluster) => ({
+      name: `the instances of ${qualifiedName(cluster)}`,
+      copies: podsOf(cluster, pods)
+        .filter(isInstance)
+        .map((pod) => ({ pod })),
+    }));
+  },
+
   async findDrainBlockers(list, _, pods) {
     const { evicted, staying } = pods;
     const clusters = (await list<Cluster>("clusters")).filter(
@@ -113,11 +125,8 @@ async function findPinnedTogether(
   clusters: readonly Cluster[],
   { evicted, listPinned }: DrainPlan & { kind: "full" },
 ): Promise<DrainBlocker[]> {
-  // The pods of a cluster's jobs have no role.
   const countIn = (cluster: Cluster, pods: readonly Pod[]) =>
-    podsOf(cluster, pods).filter(({ metadata }) =>
-      ["primary", "replica"].includes(roleIn(metadata.labels) ?? ""),
-    ).length;
+    podsOf(cluster, pods).filter(isInstance).length;
   const candidates = clusters
     .filter(({ spec }) => !spec.nodeMaintenanceWindow?.inProgress)
     .filter((cluster) => countIn(cluster, evicted) > 1 && findProblems(cluster).length === 0);
@@ -139,6 +148,10 @@ const roleIn = (labels: Record<string, string> = {}) =>
   labels["cnpg.io/instanceRole"] ?? labels.role;
 
 const isPrimary = ({ metadata }: Pod) => roleIn(metadata.labels) === "primary";
+
+/** Whether a cluster's pod is an instance. The pods of its jobs have no role. */
+const isInstance = ({ metadata }: Pod) =>
+  ["primary", "replica"].includes(roleIn(metadata.labels) ?? "");
 
 /** Returns the cluster and the role of the instances that a budget selects. */
 function selectedBy({ metadata: { namespace = "" }, spec }: StorageBudget) {

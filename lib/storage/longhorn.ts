@@ -146,7 +146,7 @@ export const longhorn: StorageSystem = {
       });
     // `unknown` lists the volumes that may have a problem without being named in `problems`. A
     // detached volume reports no health, and rebuilding or faulted volumes have no entry of their
-    // own.
+    // own. A detached volume delays no reboot: nothing writes to it, so no replica falls behind.
     const unknown = volumes.filter((volume) => !isHealthy(volume));
     return { problems, unknown: unknown.map(volumeName) };
   },
@@ -162,6 +162,28 @@ export const longhorn: StorageSystem = {
     return replicas
       .filter(({ spec }) => names.includes(spec.volumeName))
       .map(({ spec }) => ({ nodeName: spec.nodeID || undefined, works: !spec.failedAt }));
+  },
+
+  async listCopies({ list }) {
+    const [volumes, replicas] = await Promise.all([
+      list<Volume>("volumes"),
+      list<Replica>("replicas"),
+    ]);
+    const shards = await listShards(list, volumes);
+    const byVolume = Map.groupBy(replicas, ({ spec }) => spec.volumeName);
+    return volumes.map((volume) => ({
+      name: `the ${isErasureCoded(volume) ? "shards" : "replicas"} of ${volumeName(volume)}`,
+      copies: [
+        ...(byVolume.get(volume.metadata.name) ?? []).map(({ spec }) => ({
+          nodeName: spec.nodeID,
+          works: Boolean(spec.healthyAt) && !spec.failedAt,
+        })),
+        ...shardsOf(volume, shards).map(({ spec, status }) => ({
+          nodeName: spec.nodeID,
+          works: status?.state === "normal",
+        })),
+      ],
+    }));
   },
 
   async findDrainBlockers(list, nodeName, { kind }) {

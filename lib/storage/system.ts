@@ -111,8 +111,15 @@ export type DrainPlan = { readonly evicted: readonly Pod[]; readonly staying: re
 export type DataCopy =
   { readonly pod: Pod } | { readonly nodeName: string | undefined; readonly works: boolean };
 
-/** Where `findCopies` reads from. */
-interface CopySource {
+/** Copies that stand in for each other, such as the replicas of a volume. */
+export interface CopyGroup {
+  /** Identifies the group in a message, such as `the replicas of media/library`. */
+  readonly name: string;
+  readonly copies: readonly DataCopy[];
+}
+
+/** Where `findCopies` and `listCopies` read from. */
+export interface CopySource {
   readonly list: ListResources;
   readonly listPodsIn: (namespace: string) => Promise<Pod[]>;
 }
@@ -170,6 +177,8 @@ export interface StorageSystem {
     source: CopySource,
     problem: { readonly part: string; readonly reason: string },
   ): Promise<DataCopy[]>;
+  /** Lists the copies of all data, which show a failure even after a drain has degraded storage. */
+  listCopies(source: CopySource): Promise<CopyGroup[]>;
   /** Lists the system's data on the nodes, so that a wipe does not erase a last copy. */
   readData(source: DataSource): Promise<KnownData>;
   /** What would block a drain forever, and how to permit it. */

@@ -114,6 +114,18 @@ describe("a reboot", () => {
     expect(await problemsIn(apiWith(objects))).toEqual([problem]);
   });
 
+  test.each([
+    ["MON_DOWN", "2/5 mons down, quorum a,b,c", 2],
+    ["OSD_SCRUB_ERRORS", "3 scrub errors", 3],
+    ["OSD_FULL", "1 full osd(s)", 1],
+    ["PG_DAMAGED", "Possible data damage: 4 pgs inconsistent", 4],
+    ["AUTH_INSECURE_SERVICE_KEY_TYPE", "7 auth service entities with insecure keys", undefined],
+  ])("the size of Ceph's %s shows whether it gets worse", async (check, message, count) => {
+    const status = ceph({ details: { [check]: { message, severity: "HEALTH_ERR" } } });
+    const { conditions } = await readStorage(context, apiWith(status));
+    expect(conditions.map((each) => each.count)).toEqual([count]);
+  });
+
   test.each<[string, Objects]>([
     ["detached or faulted volumes", { volumes: [volume("a", "unknown"), volume("b", "faulted")] }],
     ["Ceph's clock skew", cephCheck("MON_CLOCK_SKEW")],

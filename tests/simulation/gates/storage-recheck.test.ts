@@ -1,0 +1,43 @@
+/** Tests what keeps a node from rebooting if storage gets worse after the `storage` gate. */
+import { expect, test } from "vitest";
+import { converge, disruptionsOf, expectFailed, smallCluster } from "../support/helpers.ts";
+
+test.each(["longhorn", "ceph"] as const)(
+  "a %s replica that fails on another node during the drain prevents the reboot",
+  async (storage) => {
+    const sim = await smallCluster({ workers: 2, storage });
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.inject("replicaFailed", "w2"));
+    const run = await sim.up();
+    expectFailed(run, ["storage-degraded"]);
+    expect(disruptionsOf(run)).toEqual(["drain w1"]);
+    expect(sim.isCordoned("w1")).toBe(false);
+  },
+);
+
+test("a replica that fails during the installation prevents the reboot", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("install w1", () => sim.inject("replicaFailed", "w2"));
+  const run = await sim.up();
+  expect(run.outcome).toBe("failed");
+  expect(disruptionsOf(run)).not.toContain("reboot w1");
+  expect(sim.isCordoned("w1")).toBe(false);
+});
+
+test("the node reboots in the same run once that replica is rebuilt", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("drained w1", () => sim.inject("replicaFailed", "w2")());
+  expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
+});
+
+test("a node that is not drained does not reboot after a new storage problem", async () => {
+  const sim = await smallCluster({ storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("applyConfig w1 staged", () => sim.inject("storageError"));
+  sim.cordonByHand("c1");
+  const run = await sim.up();
+  expectFailed(run, ["storage-degraded"]);
+  expect(disruptionsOf(run)).toEqual([]);
+});
