@@ -150,7 +150,8 @@ function checkCheckout(
   const checkout = new Checkout(
     projectRoot,
     { ...inputs, all: versioned },
-    stack.bundle.certs.os.key,
+    // Unlike the CAs of Talos and Kubernetes, etcd's CA cannot be rotated.
+    stack.bundle.certs.etcd.key,
   );
   const { record, changed } = checkout.record(previous, currentProcess().name);
   if (!hasWork && !changed.some(isManifest)) return { findings: [], applied: previous };

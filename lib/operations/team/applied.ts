@@ -126,7 +126,7 @@ export class Checkout {
 
   /**
    * @param root - A project in a repository that has a commit.
-   * @param key - A secret, which keeps others from guessing a value from its digest.
+   * @param key - A secret that never changes. It keeps others from guessing a value from its digest.
    */
   constructor(
     root: string,
@@ -197,7 +197,7 @@ export class Checkout {
     const byRun = Map.groupBy(undone, (edit) => `${edit.commit} ${edit.isCommitted} ${edit.clone}`);
     return [...byRun.values()].flatMap((edits) => {
       const run = edits[0] as Edit;
-      if (this.#mayHaveSeen(run)) return [];
+      if (this.#hasSeen(run)) return [];
       const files = [...Map.groupBy(edits, ({ file }) => file)]
         .filter(([file, own]) => {
           const commits = this.#commitsSince(run.time, file);
@@ -206,7 +206,12 @@ export class Checkout {
           );
         })
         .map(([file]) => file);
-      return files.length > 0 ? refuseUndoing(run, files) : [];
+      if (files.length === 0) return [];
+      return refuseUndoing(
+        run,
+        files,
+        this.#git("rev-parse", "--is-shallow-repository")[0] === "true",
+      );
     });
   }
 
@@ -241,26 +246,22 @@ export class Checkout {
       within.includes(digests.at(-1) ?? "") || digests.includes(within.at(-1) ?? "");
   }
 
-  /** Whether all edits of a run are known here, are the user's own, or precede a shallow history. */
-  #mayHaveSeen({ commit, time, isCommitted, clone }: Edit): boolean {
+  /** Whether all edits of a run are known here, or are the user's own. */
+  #hasSeen({ commit, isCommitted, clone }: Edit): boolean {
     const succeeds = (...args: string[]) => runGit(this.#root, ...args).status === 0;
     if (isCommitted && succeeds("merge-base", "--is-ancestor", commit, "HEAD")) return true;
     // The user has discarded the edit, or has amended or dropped its commit.
     const isOnNoBranch = () => this.#git("for-each-ref", "--contains", commit).length === 0;
-    if (clone === this.#clone() && (!isCommitted || isOnNoBranch())) return true;
-    return (
-      this.#git("rev-parse", "--is-shallow-repository")[0] === "true" &&
-      this.#git("log", "--no-show-signature", "--max-parents=0", "--format=%ct").some(
-        (oldest) => Number(oldest) > time,
-      )
-    );
+    return clone === this.#clone() && (!isCommitted || isOnNoBranch());
   }
 
   /** Lists the commits that have every version of a file since a time. */
   #commitsSince(time: number, file: string): string[] {
     const options = ["--full-history", `--max-age=${time}`];
     const commits = this.#git("rev-list", ...options, "HEAD", "--", `:(literal)${file}`);
-    return ["HEAD", ...commits.flatMap((commit) => [commit, `${commit}^`])];
+    // The first commit of a shallow clone has no parent, which must not look like an absent file.
+    const parents = commits.flatMap((commit) => this.#git("rev-parse", `${commit}^@`).slice(0, 1));
+    return ["HEAD", ...commits, ...parents];
   }
 
   #valueOf({ file, key }: Pick<Edit, "file" | "key">): string {
@@ -317,12 +318,17 @@ const lastRunOf = (edits: readonly Edit[]) =>
 
 const editsIn = (applied: Applied | undefined) => (applied && unpack(applied.edits)) ?? [];
 
-function refuseUndoing({ commit, isCommitted, operator }: Edit, files: readonly string[]): Finding {
+function refuseUndoing(
+  { commit, isCommitted, operator }: Edit,
+  files: readonly string[],
+  isShallow: boolean,
+): Finding {
   const source = isCommitted ? `the commit ${commit.slice(0, 10)}` : "uncommitted files";
   const message =
     `this run would undo changes to ${abbreviate(files)}. ${operator} has applied them from ` +
-    `${source}, and this checkout has never had them`;
+    `${source}, and this ${isShallow ? "shallow clone does not show" : "checkout has never had"} them`;
   const pull =
-    "Update the checkout, as with git pull. If the changes are not pushed yet, wait for them.";
+    `Update the checkout, as with git pull${isShallow ? " --unshallow" : ""}. ` +
+    "If the changes are not pushed yet, wait for them.";
   return refusal("behind-checkout", oneLine(message), repair(pull));
 }

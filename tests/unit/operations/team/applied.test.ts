@@ -96,7 +96,31 @@ test("a checkout that lacks a revert must not apply the reverted value again", (
   expect(up(bob)).toHaveLength(1);
 });
 
-test.each([[[]], [["--depth=1"]]])("a revert passes in a clone with %j", (options) => {
+test.each([
+  ["a new file", "disk.yaml", disk],
+  ["a removed value", "a.yaml", "y: 1\n"],
+])("a shallow clone of a newer commit that lacks %s is refused", (_, file, text) => {
+  const { ada, commit, up, clone } = team();
+  git(ada, "checkout", "-b", "topic");
+  commit(ada, file, text);
+  up(ada);
+  git(ada, "checkout", "main");
+  commit(ada, "a.yaml", "x: 1\ny: 1\nz: 1\n");
+  expect(up(clone("--depth=1"))).toEqual([expect.stringContaining("shallow clone")]);
+});
+
+test("a revert that a shallow clone cannot show passes after git pull --unshallow", () => {
+  const { ada, commit, inTime, up, clone } = team();
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  inTime(ada, "revert", "--no-edit", "HEAD");
+  const bob = clone("--depth=1");
+  expect(up(bob)).toHaveLength(1);
+  git(bob, "pull", "--unshallow");
+  expect(up(bob)).toEqual([]);
+});
+
+test.each([[[]], [["--depth=2"]]])("a revert passes in a clone with %j", (options) => {
   const { ada, commit, inTime, up, clone } = team();
   commit(ada, "disk.yaml", disk);
   up(ada);
