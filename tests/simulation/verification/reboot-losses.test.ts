@@ -165,3 +165,14 @@ describe("a node that has no GPU after its reboot", () => {
     expect((await converge(sim)).log.join("\n")).toMatch(accepted);
   });
 });
+
+test("a NotReady node that loses a disk in its reboot fails verification", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("needsReboot", "w1");
+  sim.injectUntil("reboot w1", "kubeletDown", "w1");
+  sim.inject("losesDiskOnReboot", "w1");
+  sim.wait(120);
+  const run = await sim.up();
+  expect(run.outcome).toBe("failed");
+  expect(run.error).toContain("it no longer has the disk");
+});
