@@ -5,16 +5,16 @@
 
 import { isIP } from "node:net";
 import pMap from "p-map";
+import { decodeRevision, type RevisionContent } from "../../lib/clients/helm/revisions.ts";
 import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
 import { listTupprUpgrades, type TupprUpgrade } from "../../lib/clients/kubernetes/tuppr.ts";
 import type { KubernetesNode, Metadata, Pod } from "../../lib/clients/kubernetes/types.ts";
 import { cniName } from "../../lib/config/apps/cni.ts";
+import { parseRendered } from "../../lib/config/apps/rendered.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
 import { virtualIpsIn } from "../../lib/machine-config/network.ts";
 import { roleIn } from "../../lib/machine-config/parse.ts";
 import { mayBeCni } from "../../lib/releases/rebuild/workloads.ts";
-import { parseRendered } from "../../lib/releases/rendered.ts";
-import { decodeRevision, type RevisionContent } from "../../lib/releases/revisions.ts";
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import { assertOneControlPlane, type FoundConfig } from "../../lib/setup/import/read.ts";

@@ -4,6 +4,7 @@
  */
 
 import type { HelmTemplate } from "../clients/helm/charts.ts";
+import type { ReleaseRef } from "../clients/helm/revisions.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { withCheckName } from "../config/checks.ts";
 import { warn } from "../rollout/model/events.ts";
@@ -15,7 +16,6 @@ import { type Crd, findPrunedFields } from "./crd-pruning.ts";
 import { readHistory, type StoredRelease } from "./history.ts";
 import { createIfAbsent } from "./objects.ts";
 import { readCapabilities, renderObjects } from "./render.ts";
-import type { ReleaseRef } from "./revisions.ts";
 
 type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
 

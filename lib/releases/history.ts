@@ -3,13 +3,6 @@
  * Secret in any namespace can also claim to be that history.
  */
 
-import type { KubernetesClient } from "../clients/kubernetes/client.ts";
-import type { Metadata } from "../clients/kubernetes/types.ts";
-import { withCheckName } from "../config/checks.ts";
-import { isNewNode } from "../rollout/model/node-state.ts";
-import { listNodes } from "../rollout/observe/kubernetes.ts";
-import { UserError } from "../util/errors.ts";
-import type { ApiReader, BootstrapRelease } from "./api.ts";
 import {
   decodeRevision,
   isInstalledByStep,
@@ -18,7 +11,14 @@ import {
   listRevisionsAnywhere,
   type ReleaseRef,
   type Revision,
-} from "./revisions.ts";
+} from "../clients/helm/revisions.ts";
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
+import type { Metadata } from "../clients/kubernetes/types.ts";
+import { withCheckName } from "../config/checks.ts";
+import { isNewNode } from "../rollout/model/node-state.ts";
+import { listNodes } from "../rollout/observe/kubernetes.ts";
+import { UserError } from "../util/errors.ts";
+import type { ApiReader, BootstrapRelease } from "./api.ts";
 import { isAsDeclared } from "./values.ts";
 
 /** A release, and where the stack says that its history is. */

@@ -2,10 +2,10 @@
 
 import type { HelmTemplate } from "../clients/helm/charts.ts";
 import type { ResourceList } from "../clients/kubernetes/discovery.ts";
+import { parseRendered, type RenderedObject } from "../config/apps/rendered.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import type { ApiReader, AppsContext } from "./api.ts";
 import { isCrd } from "./objects.ts";
-import { parseRendered, type RenderedObject } from "./rendered.ts";
 
 /**
  * Returns the objects of a release, including those in `crds/`. They may contain Secrets.

@@ -1,13 +1,13 @@
 /** Compares a release's declared values with those that it runs with. */
 
 import { isDeepStrictEqual } from "node:util";
+import type { RevisionContent } from "../clients/helm/revisions.ts";
 import { fieldAt } from "../config/apps/documents.ts";
 import { aboutRelease, refusal } from "../rollout/model/finding.ts";
 import { maxHarmlessNumber } from "../rollout/model/public-texts.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
 import { sortKeys } from "../util/values.ts";
-import type { RevisionContent } from "./revisions.ts";
 
 /**
  * Returns the paths of the running values that are not declared and may be secret. That is all but

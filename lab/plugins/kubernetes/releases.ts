@@ -6,8 +6,12 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parse } from "yaml";
 import { argv } from "../../../lib/clients/arguments.ts";
+import {
+  decodeRevision,
+  listRevisions,
+  type ReleaseRef,
+} from "../../../lib/clients/helm/revisions.ts";
 import { runProgram } from "../../../lib/clients/process.ts";
-import { decodeRevision, listRevisions, type ReleaseRef } from "../../../lib/releases/revisions.ts";
 import { type Change, NotReadyError, type State, signal, type Values } from "../plugin.ts";
 import type { Cluster } from "./connect.ts";
 

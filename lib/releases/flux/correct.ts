@@ -2,12 +2,13 @@
  * Corrects what phoebe has created for a Flux that has never synced. Time has passed since the plan,
  * so each function checks again that Flux has not taken over.
  */
+
+import { installLabel, listRevisions } from "../../clients/helm/revisions.ts";
 import { identityOf, type KubernetesObject } from "../../config/apps/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { type ApiContext, type AppsContext, type BootstrapRelease, waitForApi } from "../api.ts";
 import { applyObject, findObject } from "../objects.ts";
 import { clearPendingRevisions } from "../releases.ts";
-import { installLabel, listRevisions } from "../revisions.ts";
 import { retryAnnotation } from "./sync-objects.ts";
 import { hasFluxSynced, isCorrectable, isReleaseCorrectable } from "./takeover.ts";
 

@@ -1,12 +1,13 @@
 /** Finds the objects that tell Flux what to sync: sources, Kustomizations and FluxInstances. */
+
+import { decodeRevision, isDeployed, type Revision } from "../../clients/helm/revisions.ts";
 import { stringAt } from "../../config/apps/documents.ts";
+import { parseRendered } from "../../config/apps/rendered.ts";
 import type { Apps, KubernetesObject, Release } from "../../config/apps/types.ts";
 import { UserError } from "../../util/errors.ts";
 import type { ApiReader } from "../api.ts";
 import { readHistory } from "../history.ts";
 import { findObject, type LiveManifest } from "../objects.ts";
-import { parseRendered } from "../rendered.ts";
-import { decodeRevision, isDeployed, type Revision } from "../revisions.ts";
 
 /** A sync object that the stack creates, directly or through a chart or a FluxInstance. */
 export interface SyncObject {

@@ -3,13 +3,18 @@
  * Kustomization has applied anything, and nobody but phoebe has written the object or the release.
  */
 import { isDeepStrictEqual } from "node:util";
+import {
+  decodeRevision,
+  isDeployed,
+  isInstalledByStep,
+  type Revision,
+} from "../../clients/helm/revisions.ts";
 import { fieldAt, listAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject, Release } from "../../config/apps/types.ts";
 import { isMapping } from "../../util/values.ts";
 import type { ApiReader } from "../api.ts";
 import type { Fields } from "../managed-fields.ts";
 import { encodeStringData, type LiveManifest } from "../objects.ts";
-import { decodeRevision, isDeployed, isInstalledByStep, type Revision } from "../revisions.ts";
 import { kustomizationApi } from "./sync-objects.ts";
 
 /**

@@ -2,6 +2,7 @@
 import { YAMLError } from "yaml";
 import { renderChart } from "../../clients/helm/charts.ts";
 import { ProgramError } from "../../clients/process.ts";
+import { parseRendered, type RenderedObject } from "../../config/apps/rendered.ts";
 import { type KubernetesObject, type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { isReference, replaceEmbeddedReferences } from "../../config/secrets/references.ts";
@@ -10,7 +11,6 @@ import { type Documents, readAll } from "../../machine-config/read.ts";
 import { isCrd } from "../objects.ts";
 import { objectsAfterRelease, prerequisitesOf } from "../observe.ts";
 import { renderObjects } from "../render.ts";
-import { parseRendered, type RenderedObject } from "../rendered.ts";
 import { builtInKinds, kindsDefinedBy } from "./kinds.ts";
 
 /** A release's chart: the path of its archive, or why there is none. */

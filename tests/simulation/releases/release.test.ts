@@ -6,7 +6,7 @@ import type { Machine } from "../model/machine.ts";
 import type { SimulatedRelease } from "../model/releases.ts";
 import type { Setup, Simulation } from "../simulation.ts";
 import { answerOf } from "../support/decisions.ts";
-import { recordCalls, smallCluster } from "../support/helpers.ts";
+import { converge, giveLeaseToOtherRun, recordCalls, smallCluster } from "../support/helpers.ts";
 import { planRun } from "../support/plan-run.ts";
 import { recordUp } from "../support/record-up.ts";
 import { defaultTimeouts } from "../support/stack.ts";
@@ -338,6 +338,39 @@ test("while a control plane node is down, a worker gets the first new agent", as
   sim.wait(900);
   cilium.edit = () => Object.assign(agents, { version: 2, badVersion: 2 });
   await expectStop(sim, "release-not-ready", "on w1: CrashLoopBackOff");
+});
+
+test("without a worker, no new agent is tried on a member that etcd cannot spare", async () => {
+  const { sim, workloads, agents, cilium } = await clusterWithReleases({
+    controlPlane: 3,
+    workers: 0,
+  });
+  const revive = sim.inject("powerOff", "c3");
+  sim.wait(900);
+  cilium.edit = () => Object.assign(agents, { version: 2 });
+  await expectStop(sim, "release-not-ready", "etcd cannot spare another member");
+  const running = workloads.podsOf(agents).filter(({ machine }) => machine?.hostname !== "c3");
+  expect(running.map(({ version }) => version)).toEqual([1, 1]);
+
+  revive();
+  sim.wait(300);
+  await expectSuccess(sim);
+});
+
+test("a release waits for another run's lease, and holds it until its pods are replaced", async () => {
+  const { sim, agents, cilium } = await clusterWithReleases();
+  const holders: string[] = [];
+  const noteHolder = () => holders.push(sim.cluster.lease?.object.spec.holderIdentity);
+  giveLeaseToOtherRun(sim);
+  cilium.edit = () => Object.assign(agents, { version: 2 });
+  sim.after("helm apps/cilium", () => {
+    noteHolder();
+    sim.before("GET /apis/apps/v1/daemonsets", noteHolder);
+  });
+  const run = await converge(sim);
+  expect(run.log.join()).toContain("waiting for the lease: it is held by bob");
+  expect(holders).toEqual(Array(2).fill(expect.stringMatching(/^[^,]+=apps\/cilium$/)));
+  expect(sim.cluster.lease?.holders).toEqual([]);
 });
 
 describe("beside a healthy node that is paused,", () => {

@@ -11,7 +11,7 @@ import {
   secret,
 } from "./fixtures.ts";
 
-const workloads = "/apis/apps/v1/namespaces/system";
+const workloads = "/apis/apps/v1";
 
 /** A cluster with these revisions. Its other lists are empty, unless `lists` has their items. */
 function clusterWith(
@@ -87,6 +87,23 @@ test("a release whose Deployment has no pods is not ready", async () => {
   );
   expect(status.state).toBe("not ready");
   expect(status.problems.join()).toContain("dns");
+});
+
+test.each([
+  ["counts if the chart has rendered it", "exporter", "not ready"],
+  ["does not count if only its annotations claim it", "lookalike", "ready"],
+])("a Deployment in another namespace %s", async (_, name, state) => {
+  const metadata = { name: "exporter", namespace: "monitoring" };
+  const manifest = JSON.stringify({ apiVersion: "apps/v1", kind: "Deployment", metadata });
+  const annotations = {
+    "meta.helm.sh/release-name": "app",
+    "meta.helm.sh/release-namespace": "system",
+  };
+  const deployment = { metadata: { ...metadata, name, annotations }, spec: { replicas: 1 } };
+  const api = clusterWith([revision(1, "deployed", { ...byProvider, manifest })], {
+    [`${workloads}/deployments`]: [deployment],
+  });
+  expect((await statusIn(api, { lifecycle: "bootstrap" })).state).toBe(state);
 });
 
 test("the state is unknown without an answer from the Kubernetes API", async () => {

@@ -1,10 +1,10 @@
 /** Helm's release history, which Helm stores as one Secret per revision. */
 
 import { gunzipSync } from "node:zlib";
-import type { Metadata } from "../clients/kubernetes/types.ts";
-import { UserError } from "../util/errors.ts";
-import { oneLine } from "../util/lines.ts";
-import { type ApiReader, type AppsApi, statusOf } from "./api.ts";
+import { ApiError, UserError } from "../../util/errors.ts";
+import { oneLine } from "../../util/lines.ts";
+import type { KubernetesClient } from "../kubernetes/client.ts";
+import type { Metadata } from "../kubernetes/types.ts";
 
 /** Identifies a Helm release. */
 export interface ReleaseRef {
@@ -66,15 +66,19 @@ export const isPending = ({ status }: Revision) => status.startsWith("pending-")
 export const isDeployed = ({ status }: Revision) => status === "deployed";
 
 /** Lists the revisions that are stored in the release's namespace, newest first. */
-export function listRevisions(api: ApiReader, { namespace, name }: ReleaseRef) {
+export function listRevisions(api: Pick<KubernetesClient, "get">, { namespace, name }: ReleaseRef) {
   return listAt(api, `/api/v1/namespaces/${namespace}/secrets`, name);
 }
 
 /** Lists the revisions of all releases with this name. Any tenant may have written them. */
-export const listRevisionsAnywhere = (api: ApiReader, name: string) =>
+export const listRevisionsAnywhere = (api: Pick<KubernetesClient, "get">, name: string) =>
   listAt(api, "/api/v1/secrets", name);
 
-async function listAt(api: ApiReader, path: string, name: string): Promise<Revision[]> {
+async function listAt(
+  api: Pick<KubernetesClient, "get">,
+  path: string,
+  name: string,
+): Promise<Revision[]> {
   const selector = encodeURIComponent(`owner=helm,name=${name}`);
   const { items } = await api.get<SecretList>(`${path}?labelSelector=${selector}`);
   return items
@@ -124,7 +128,10 @@ export function authorOf({ metadata }: Revision): string {
 }
 
 /** Deletes a revision's record unless it has changed since it was read. Its objects remain. */
-export async function deleteRevision(api: AppsApi, { metadata }: Revision): Promise<void> {
+export async function deleteRevision(
+  api: Pick<KubernetesClient, "request">,
+  { metadata }: Revision,
+): Promise<void> {
   const { namespace, name, uid, resourceVersion } = metadata;
   await api.request(`/api/v1/namespaces/${namespace}/secrets/${name}`, {
     method: "DELETE",
@@ -133,7 +140,11 @@ export async function deleteRevision(api: AppsApi, { metadata }: Revision): Prom
 }
 
 /** Moves a revision's record to another namespace. A record that is already there is kept. */
-export async function moveRevision(api: AppsApi, revision: Revision, namespace: string) {
+export async function moveRevision(
+  api: Pick<KubernetesClient, "request">,
+  revision: Revision,
+  namespace: string,
+) {
   const { name, labels } = revision.metadata;
   const body = {
     type: "helm.sh/release.v1",
@@ -143,7 +154,7 @@ export async function moveRevision(api: AppsApi, revision: Revision, namespace: 
   try {
     await api.request(`/api/v1/namespaces/${namespace}/secrets`, { method: "POST", body });
   } catch (error) {
-    if (statusOf(error) !== 409) throw error;
+    if (!(error instanceof ApiError && error.status === 409)) throw error;
   }
   await deleteRevision(api, revision);
 }

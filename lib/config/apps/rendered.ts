@@ -1,7 +1,7 @@
 /** Parses manifests that other programs wrote: Helm's output, and those in a machine config. */
 import { parse, type ScalarTag } from "yaml";
-import type { KubernetesObject } from "../config/apps/types.ts";
-import { kubernetesTags } from "../util/yaml-dialect.ts";
+import { kubernetesTags } from "../../util/yaml-dialect.ts";
+import type { KubernetesObject } from "./types.ts";
 
 /** Rounds a large integer, such as a CRD's `maximum`, which is an error in the user's own files. */
 const withoutErrors = (tag: ScalarTag): ScalarTag => ({
