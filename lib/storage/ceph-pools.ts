@@ -1,11 +1,12 @@
 /**
  * Works out from Rook's pool objects how many hosts Ceph needs to keep all of its data. Kubernetes
- * does not show which OSD holds which data, so the worst placement that a pool permits counts.
+ * does not show which OSD holds which data, so the worst placement that a pool permits counts. A
+ * pool that was created without Rook is known only from its PersistentVolumes, and has no copies.
  *
  * @see https://rook.io/docs/rook/latest/CRDs/Block-Storage/ceph-block-pool-crd/
  */
 
-import type { Pod } from "../clients/kubernetes/types.ts";
+import type { PersistentVolume, Pod } from "../clients/kubernetes/types.ts";
 import { type ListResources, qualifiedName } from "./objects.ts";
 
 interface PoolSpec {
@@ -25,15 +26,17 @@ interface PoolOwnerSpec {
   readonly dataPools?: readonly PoolSpec[];
 }
 
-/** A pool, and the object that declares it. */
 export interface Pool extends PoolSpec {
   readonly namespace: string;
-  /** `<namespace>/<name>` */
-  readonly owner: string;
+  /** Identifies the pool in a message. */
+  readonly description: string;
 }
 
-/** Lists the pools that Rook's objects declare, except the manager's, which Ceph creates again. */
-export async function listPools(list: ListResources): Promise<Pool[]> {
+/** Lists the pools, except the manager's, which Ceph creates again. */
+export async function listPools(
+  list: ListResources,
+  volumes: readonly PersistentVolume[],
+): Promise<Pool[]> {
   const owners = ["cephfilesystems", "cephobjectstores", "cephobjectzones"];
   const [blockPools, ...others] = await Promise.all([
     list<{ spec: PoolSpec }>("cephblockpools"),
@@ -48,15 +51,46 @@ export async function listPools(list: ListResources): Promise<Pool[]> {
       return { object, specs: specs.filter((each) => each && piecesOf(each).stored > 0) };
     }),
   ];
-  return declared
+  const pools = declared
     .flatMap(({ object, specs }) =>
       specs.map((spec) => ({
         ...spec,
         namespace: object.metadata.namespace,
-        owner: qualifiedName(object),
+        description: `a pool of ${qualifiedName(object)}`,
       })),
     )
     .filter(({ name }) => name !== ".mgr");
+  const [filesystems = []] = others;
+  const knownNames = [
+    ...blockPools.map(
+      ({ metadata, spec }) => `${metadata.namespace}/${spec.name || metadata.name}`,
+    ),
+    ...filesystems.map(qualifiedName),
+  ];
+  return [...pools, ...findUndeclaredPools(volumes, knownNames)];
+}
+
+/**
+ * Finds the pools and filesystems that have a PersistentVolume, but no object of Rook. The
+ * `clusterID` of a volume is the namespace of its Ceph cluster.
+ *
+ * @param knownNames - The declared block pools and filesystems, as `<namespace>/<name>`.
+ */
+function findUndeclaredPools(
+  volumes: readonly PersistentVolume[],
+  knownNames: readonly string[],
+): Pool[] {
+  return volumes.flatMap(({ spec }) => {
+    const { clusterID: namespace = "", fsName, pool, dataPool } = spec.csi?.volumeAttributes ?? {};
+    return (fsName ? [fsName] : [pool, dataPool])
+      .filter((name) => name && !knownNames.includes(`${namespace}/${name}`))
+      .map((name) => ({
+        namespace,
+        description: `the pool ${name}, which Rook does not declare`,
+        // Assume the worst: all copies of an object may be on one host.
+        failureDomain: "osd",
+      }));
+  });
 }
 
 /** In how many failure domains a pool stores an object, and how many of them restore it. */

@@ -238,6 +238,7 @@ async function readData({
   list,
   listPods,
   readyCopiesOf,
+  csiVolumes,
   hostnameOf,
 }: DataSource): Promise<KnownData> {
   const [clusters, pods] = await Promise.all([
@@ -245,7 +246,7 @@ async function readData({
     listPods("app in (rook-ceph-mon,rook-ceph-osd)"),
   ]);
   const hasOsds = pods.some(({ metadata }) => metadata.labels?.app === "rook-ceph-osd");
-  const pools = hasOsds && clusters.length > 0 ? await listPools(list) : [];
+  const pools = hasOsds && clusters.length > 0 ? await listPools(list, csiVolumes) : [];
   const directoryOf = ({ spec }: CephCluster) => spec.dataDirHostPath ?? "/var/lib/rook";
 
   const volumesOf = (cluster: CephCluster): Volume[] => {
@@ -275,7 +276,7 @@ async function readData({
       ...osds.map((osd) => {
         const node = nodeNameOfOsd(osd);
         const weakest = findWeakestPool(osd, osds, pools, readyCopiesOf);
-        const content = weakest ? `a pool of ${weakest.pool.owner}` : "no pool that Rook declares";
+        const content = weakest?.pool.description ?? "no pool that Rook declares";
         return {
           hostname: node && hostnameOf(node),
           name: `osd.${osd.metadata.labels?.["ceph-osd-id"]}`,

@@ -520,6 +520,26 @@ describe("Ceph", () => {
     expect(await lossesOf({ objects })).toEqual(hasCopy ? [] : ["osd.3"]);
   });
 
+  test.each<[object, string[]]>([
+    [{ pool: "blocks" }, []],
+    [{ pool: "by-hand" }, ["osd.3"]],
+    [{ pool: "blocks", dataPool: "by-hand" }, ["osd.3"]],
+    [{ fsName: "files", pool: "files-data0" }, []],
+    [{ fsName: "by-hand" }, ["osd.3"]],
+    [{ clusterID: "external", pool: "by-hand" }, []],
+  ])("a PersistentVolume with %j leaves these without a copy: %j", async (attributes, lost) => {
+    const volumeAttributes = { clusterID: "ns", ...attributes };
+    const csi = { driver: "rook-ceph.rbd.csi.ceph.com", volumeAttributes };
+    const objects = {
+      cephclusters: cluster(3),
+      cephblockpools,
+      cephfilesystems: [named("files", { spec: { metadataPool: copies(3) } })],
+      persistentvolumes: [named("a", { spec: { csi } })],
+      pods: three,
+    };
+    expect(await lossesOf({ objects })).toEqual(lost);
+  });
+
   test.each<[string, object, string[]]>([
     ["cephfilesystems", { metadataPool: copies(3), dataPools: [copies(3), onOneHost] }, ["osd.3"]],
     ["cephobjectstores", { metadataPool: onOneHost, dataPool: copies(3) }, ["osd.3"]],
