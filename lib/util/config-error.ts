@@ -38,6 +38,16 @@ export class ConfigError extends UserError {
   }
 }
 
+/**
+ * Reports problems that may repeat, as those of a patch do for each of its nodes.
+ *
+ * @throws {ConfigError} Lists each distinct problem once, if there is any.
+ */
+export function assertNoProblems(subject: string, problems: readonly Problem[]): void {
+  const distinct = new Map(problems.map((problem) => [formatProblem(problem), problem]));
+  if (distinct.size > 0) throw new ConfigError(subject, [...distinct.values()]);
+}
+
 /** Matches the `:password@` of a URL in JSON, even of an invalid URL, but not an image's digest. */
 const urlPassword = /:(?!\/\/)(?:\\.|[^"\\])*@(?!sha256:)/g;
 

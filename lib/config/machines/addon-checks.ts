@@ -4,7 +4,7 @@ import { deploysCni, deploysCoreDns, deploysKubeProxy } from "../../machine-conf
 import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
-import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { assertNoProblems, type Problem } from "../../util/config-error.ts";
 import type { Release } from "../apps/types.ts";
 import { overrideFor, withCheckName } from "../checks.ts";
 import { hasOverride } from "../overrides.ts";
@@ -47,7 +47,7 @@ export function checkTalosApps(
   releases: readonly Release[],
 ): void {
   const installed = releases.filter(({ lifecycle }) => lifecycle !== "crds");
-  const problems = new Map<string, Problem>();
+  const problems: Problem[] = [];
   for (const { hostname } of nodes.filter(({ role }) => role === "controlplane")) {
     const documents = documentsIn(configs.get(hostname) ?? "");
     for (const { name, subject, isDeployed, setting, isReplacedBy } of addOns) {
@@ -58,13 +58,10 @@ export function checkTalosApps(
       const detail =
         `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them. If you need ` +
         `both, add ${override} to phoebe:allow`;
-      problems.set(path + name, { path, detail });
+      problems.push({ path, detail });
     }
   }
-  if (problems.size > 0)
-    throw new ConfigError(withCheckName("duplicate-add-on", "patches and apps"), [
-      ...problems.values(),
-    ]);
+  assertNoProblems(withCheckName("duplicate-add-on", "patches and apps"), problems);
 }
 
 function findEnablingPatch(patches: readonly Patch[], name: SettingName): string {

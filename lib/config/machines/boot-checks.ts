@@ -15,7 +15,7 @@ import { pathOf } from "../../machine-config/lookup.ts";
 import { osSettingsIn } from "../../machine-config/os-settings.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll, readSetting } from "../../machine-config/read.ts";
-import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { assertNoProblems, type Problem } from "../../util/config-error.ts";
 import { valueAt } from "../../util/values.ts";
 import { withCheckName } from "../checks.ts";
 import type { Cluster, Node } from "../schema.ts";
@@ -47,7 +47,7 @@ export function checkCreatedFiles(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
 ): void {
-  const problems = new Map<string, Problem>();
+  const problems: Problem[] = [];
   for (const [hostname, config] of configs) {
     for (const file of readAll(documentsIn(config), "files")) {
       const target = String(valueAt(file, "path"));
@@ -55,11 +55,10 @@ export function checkCreatedFiles(
       if (op === "overwrite" || op === "append" || (op === "create" && canCreate(target))) continue;
       const path = patches.get(hostname)?.findLast(({ text }) => text.includes(target))?.file;
       const detail = describeFailingFile(op, target);
-      problems.set(`${path} ${target}`, { path: path ?? hostname, detail });
+      problems.push({ path: path ?? hostname, detail });
     }
   }
-  if (problems.size > 0)
-    throw new ConfigError(withCheckName("created-file", "patches"), [...problems.values()]);
+  assertNoProblems(withCheckName("created-file", "patches"), problems);
 }
 
 /**
@@ -85,7 +84,7 @@ export function checkKubeletSysctls(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Pick<Patch, "file" | "text">[]>,
 ): void {
-  const problems = new Map<string, Problem>();
+  const problems: Problem[] = [];
   for (const [hostname, config] of configs) {
     const documents = documentsIn(config);
     // With this flag, the kubelet overwrites the values instead of exiting.
@@ -98,11 +97,10 @@ export function checkKubeletSysctls(
       const detail =
         `the kubelet starts only if the sysctl ${name} is ${required}, so the node would fail at ` +
         "its next boot. Remove the sysctl. If a node has it already, apply that before any reboot";
-      problems.set(`${path} ${name}`, { path: path ?? hostname, detail });
+      problems.push({ path: path ?? hostname, detail });
     }
   }
-  if (problems.size > 0)
-    throw new ConfigError(withCheckName("kubelet-sysctl", "patches"), [...problems.values()]);
+  assertNoProblems(withCheckName("kubelet-sysctl", "patches"), problems);
 }
 
 /**
@@ -116,7 +114,7 @@ export function checkInstallExtensions(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
 ): void {
-  const problems = new Map<string, Problem>();
+  const problems: Problem[] = [];
   for (const { hostname, schematic = cluster.schematic } of cluster.nodes) {
     const documents = documentsIn(configs.get(hostname) ?? "");
     for (const extension of readAll(documents, "systemExtensions").flat()) {
@@ -126,11 +124,10 @@ export function checkInstallExtensions(
         `Talos ignores ${pathOf("systemExtensions", "legacy")}. Remove the key, and list the ` +
         "extensions under customization.systemExtensions.officialExtensions in " +
         (schematic ?? "a schematic, and set phoebe:schematic to its path");
-      problems.set(`${path} ${schematic}`, { path: path ?? hostname, detail });
+      problems.push({ path: path ?? hostname, detail });
     }
   }
-  if (problems.size > 0)
-    throw new ConfigError(withCheckName("ignored-extensions", "patches"), [...problems.values()]);
+  assertNoProblems(withCheckName("ignored-extensions", "patches"), problems);
 }
 
 /**

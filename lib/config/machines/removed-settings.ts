@@ -6,7 +6,7 @@
 import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { valueAtPath } from "../../machine-config/read.ts";
-import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { assertNoProblems, ConfigError, type Problem } from "../../util/config-error.ts";
 import { minorOf } from "../../util/versions.ts";
 import type { KubernetesObject } from "../apps/types.ts";
 import { withCheckName } from "../checks.ts";
@@ -52,7 +52,7 @@ export function checkRemovedSettings(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
 ): void {
-  const problems = new Map<string, Problem>();
+  const problems: Problem[] = [];
   for (const [hostname, config] of configs) {
     // Parsing is slow, and most configs mention no removed setting.
     if (!removedKeys.some((key) => config.includes(key))) continue;
@@ -64,13 +64,10 @@ export function checkRemovedSettings(
       const detail =
         `Kubernetes ${minor} no longer accepts ${name}: ` +
         `remove it, or ${component} does not start`;
-      problems.set(`${file} ${path} ${name}`, { path: `${file}: ${path}`, detail });
+      problems.push({ path: `${file}: ${path}`, detail });
     }
   }
-  if (problems.size > 0)
-    throw new ConfigError(withCheckName("removed-setting", `Kubernetes ${kubernetesVersion}`), [
-      ...problems.values(),
-    ]);
+  assertNoProblems(withCheckName("removed-setting", `Kubernetes ${kubernetesVersion}`), problems);
 }
 
 /** Returns the file of the last patch that sets a key outside a comment. */

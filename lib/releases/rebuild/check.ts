@@ -6,7 +6,7 @@
 import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
 import { fetchChart, resolveChart, WrongChartError } from "../../config/apps/charts.ts";
-import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
+import type { Release } from "../../config/apps/types.ts";
 import { overrideFor, withCheckName } from "../../config/checks.ts";
 import type { Stack } from "../../config/load.ts";
 import { hasOverride, permanentOverrideAdvice } from "../../config/overrides.ts";
@@ -16,7 +16,7 @@ import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { UserError } from "../../util/errors.ts";
 import { CommittedFileError } from "../../util/git.ts";
 import { checkCni } from "./cni.ts";
-import { type Finding, warning } from "./finding.ts";
+import { errorInRelease, type Finding, warning } from "./finding.ts";
 import { checkDns, checkGitOps } from "./handover.ts";
 import {
   checkCapabilities,
@@ -110,25 +110,13 @@ export async function fetchAll(root: string, stack: Stack): Promise<Map<Release,
 
 function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]): Finding[] {
   const incomplete = incompleteReleases.map(
-    (release): Finding => ({
-      severity: "error",
-      check: "rebuild-chart",
-      subject: releaseKeyOf(release),
-      ...release.problem,
-    }),
+    (release): Finding => errorInRelease("rebuild-chart", release, release.problem),
   );
   const unrendered = sources.flatMap((source): Finding[] => {
     if (source.type !== "release" || source.state === "known") return [];
     const problem = { path: source.name, detail: source.reason };
     return source.state === "broken"
-      ? [
-          {
-            severity: "error",
-            check: "rebuild-chart",
-            subject: releaseKeyOf(source.release),
-            ...problem,
-          },
-        ]
+      ? [errorInRelease("rebuild-chart", source.release, problem)]
       : [{ severity: "unchecked", ...problem }];
   });
   return [...incomplete, ...unrendered];

@@ -1,3 +1,4 @@
+import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { CheckName } from "../../config/checks.ts";
 import type { Problem } from "../../util/config-error.ts";
 import type { Source } from "./sources.ts";
@@ -19,6 +20,15 @@ export const warning = (path: string, detail: string): Finding => ({
   path,
   detail,
 });
+
+/** Returns an error whose override is for one release. */
+export function errorInRelease(
+  check: CheckName,
+  release: Pick<Release, "namespace" | "name">,
+  problem: Problem,
+): Finding {
+  return { severity: "error", check, subject: releaseKeyOf(release), ...problem };
+}
 
 /** Qualifies a claim that something is missing, if some of the sources could not be read. */
 export function unlessUnread(sources: readonly Source[]): string {

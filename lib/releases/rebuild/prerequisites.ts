@@ -5,7 +5,7 @@ import type { Stack } from "../../config/load.ts";
 import { docLink } from "../../util/paths.ts";
 import { isMapping } from "../../util/values.ts";
 import { isCrd } from "../objects.ts";
-import { type Finding, unlessUnread, warning } from "./finding.ts";
+import { errorInRelease, type Finding, unlessUnread, warning } from "./finding.ts";
 import { builtInKinds, kindsDefinedBy, qualifiedKindOf } from "./kinds.ts";
 import { hookOf, objectsOf, type Source } from "./sources.ts";
 import { podSpecOf } from "./workloads.ts";
@@ -37,15 +37,7 @@ export function checkKinds(stack: Stack, sources: readonly Source[]): Finding[] 
       const path = locate(stack, source, object);
       // Helm resolves the kinds of all objects but hooks before it creates any.
       return source.type === "release" && precedesOperators(source) && !objects.every(hookOf)
-        ? [
-            {
-              severity: "error",
-              check: "rebuild-kinds",
-              subject: releaseKeyOf(source.release),
-              path,
-              detail,
-            },
-          ]
+        ? [errorInRelease("rebuild-kinds", source.release, { path, detail })]
         : [warning(path, detail)];
     });
   });
@@ -134,15 +126,7 @@ export function checkCapabilities(stack: Stack, sources: readonly Source[]): Fin
         `${object.kind} ${object.metadata.name} asks for the capability ${capability}, so Talos ` +
         "does not start its pods. Remove it from securityContext";
       return source.type === "release" && source.release.cni
-        ? [
-            {
-              severity: "error",
-              check: "rebuild-capabilities",
-              subject: releaseKeyOf(source.release),
-              path,
-              detail,
-            },
-          ]
+        ? [errorInRelease("rebuild-capabilities", source.release, { path, detail })]
         : [warning(path, detail)];
     }),
   );

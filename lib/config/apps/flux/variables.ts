@@ -6,7 +6,7 @@
  * @see https://github.com/fluxcd/pkg/blob/main/kustomize/kustomize_varsub.go
  */
 import { dirname } from "node:path";
-import { ConfigError, type Problem } from "../../../util/config-error.ts";
+import { assertNoProblems, type Problem } from "../../../util/config-error.ts";
 import { isInside } from "../../../util/git.ts";
 import { isMapping } from "../../../util/values.ts";
 import { parseYaml } from "../../../util/yaml.ts";
@@ -85,14 +85,14 @@ export class Substitution {
 
   /** @throws {ConfigError} Names the unknown variables that a value depends on. */
   assertKnown(subject: string, value: unknown): void {
-    const problems = new Map<string, Problem>();
+    const problems: Problem[] = [];
     for (const [, index] of JSON.stringify(value ?? null).matchAll(markers)) {
       const unknown = this.#unknowns[Number(index)];
       if (!unknown) continue;
       const path = `${this.#locate(unknown.document, unknown.expression)}: ${unknown.expression}`;
-      problems.set(path, { path, detail: unknown.detail });
+      problems.push({ path, detail: unknown.detail });
     }
-    if (problems.size > 0) throw new ConfigError(subject, [...problems.values()]);
+    assertNoProblems(subject, problems);
   }
 
   /** Replaces the markers in a value with the expressions that they stand for. */
