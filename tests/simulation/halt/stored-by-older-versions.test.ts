@@ -5,6 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { readFixture } from "../../formats/formats.ts";
 import halts from "../../formats/halts-of-0.3.0.json" with { type: "json" };
+import recent from "../../formats/stored-by-0.8.0.json" with { type: "json" };
 import type { Machine } from "../model/machine.ts";
 import type { Json } from "../model/machine-config.ts";
 import type { App } from "../model/pod.ts";
@@ -43,6 +44,15 @@ function storeSettings({ user }: Simulation, settings: object): void {
   for (const [name, step] of user.state) user.state.set(name, { ...step, settings });
 }
 
+/** Stores all that one run has left behind. The records are given by hostname. */
+function storeAll(sim: Simulation, stored: Json): void {
+  storeBaseline(sim, stored.baseline);
+  for (const [hostname, record] of Object.entries(stored.records ?? {}))
+    storeRecord(sim, hostname, record);
+  if (stored.lease) storeLease(sim, stored.lease);
+  if (stored.settings) storeSettings(sim, stored.settings);
+}
+
 /** An edit of three workers has broken a DaemonSet on the first. */
 async function haltedRollout(): Promise<Simulation> {
   const sim = await smallCluster({ workers: 3 });
@@ -54,19 +64,28 @@ async function haltedRollout(): Promise<Simulation> {
   return sim;
 }
 
+/** What each version has stored for {@link killedRollout}. */
+const kills = {
+  "0.1.0": {
+    baseline: baselines.killed,
+    records: { c1: records.upgraded, w1: records.killed, w2: records.settled },
+    lease,
+    settings: readFixture("settings", 1).samples.plain,
+  },
+  "0.8.0": recent.killed,
+};
+
 /** A Talos upgrade has finished on c1, and was killed while it changed w1. */
-async function killedRollout(arrange?: (sim: Simulation) => void): Promise<Simulation> {
+async function killedRollout(
+  stored: Json = kills["0.1.0"],
+  arrange?: (sim: Simulation) => void,
+): Promise<Simulation> {
   const sim = await smallCluster({ workers: 2 });
   arrange?.(sim);
   sim.stack.talosVersion = "v1.14.2";
   sim.after("upgrade w1", () => sim.kill());
   expect((await sim.up()).outcome).toBe("killed");
-  storeBaseline(sim, baselines.killed);
-  storeRecord(sim, "c1", records.upgraded);
-  storeRecord(sim, "w1", records.killed);
-  storeRecord(sim, "w2", records.settled);
-  storeLease(sim, lease);
-  storeSettings(sim, readFixture("settings", 1).samples.plain);
+  storeAll(sim, stored);
   sim.wait(120);
   return sim;
 }
@@ -124,50 +143,61 @@ const badEdits = {
   },
 };
 
-describe.each(Object.keys(badEdits) as (keyof typeof badEdits)[])(
-  "a halt that version 0.3.0 has stored: %s",
-  (name) => {
-    async function halted() {
-      const sim = await smallCluster({ workers: 2 });
-      const revert = badEdits[name](sim);
-      await sim.up();
-      storeBaseline(sim, halts[name]);
-      return { sim, revert };
-    }
+const storedHalts = (Object.keys(badEdits) as (keyof typeof badEdits)[]).flatMap((name) => [
+  { version: "0.3.0", name, stored: { baseline: halts[name] } },
+  { version: "0.8.0", name, stored: recent[name] },
+]);
 
-    test("still holds", async () => {
-      const { sim } = await halted();
-      sim.stack.node("w2").talosVersion = "v1.14.2";
-      expect((await sim.preview()).shown.halt).toEqual({ heldBack: ["w2"] });
-      expectStopped(await sim.up(), ["halted"]);
-    });
+describe.each(storedHalts)("a halt that version $version has stored: $name", ({ name, stored }) => {
+  async function halted() {
+    const sim = await smallCluster({ workers: 2 });
+    const revert = badEdits[name](sim);
+    await sim.up();
+    storeAll(sim, stored);
+    return { sim, revert };
+  }
 
-    test("ends with a fix", async () => {
-      const { sim } = await halted();
-      sim.stack.patch("kubelet");
-      await converge(sim);
-      expect(sim.cluster.baseline).toBeUndefined();
-    });
+  test("still holds", async () => {
+    const { sim } = await halted();
+    sim.stack.node("w2").talosVersion = "v1.14.2";
+    expect((await sim.preview()).shown.halt).toEqual({ heldBack: ["w2"] });
+    expectStopped(await sim.up(), ["halted"]);
+  });
 
-    test("ends with a revert", async () => {
-      const { sim, revert } = await halted();
-      revert();
-      await converge(sim);
-      expect(sim.cluster.baseline).toBeUndefined();
-    });
-  },
-);
+  test("ends with a fix", async () => {
+    const { sim } = await halted();
+    sim.stack.patch("kubelet");
+    await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
 
-describe("a rollout that was killed under version 0.1", () => {
+  test("ends with a revert", async () => {
+    const { sim, revert } = await halted();
+    revert();
+    await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+});
+
+describe.each(Object.entries(kills))("a rollout that was killed under version %s", (_, stored) => {
+  test("can be reverted", async () => {
+    const sim = await killedRollout(stored);
+    sim.stack.talosVersion = "v1.14.1";
+    const run = await converge(sim, { allow: ["downgrade/v1.14.2"] });
+    expect(disruptionsOf(run).join()).toMatch(/upgrade c1/);
+    expect(disruptionsOf(run).join()).not.toContain("w2");
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+
   test("goes on with the nodes that remain", async () => {
-    const run = await converge(await killedRollout());
+    const run = await converge(await killedRollout(stored));
     expect(disruptionsOf(run).filter((change) => /^upgrade (c1|w2)/.test(change))).toEqual([
       expect.stringMatching(/^upgrade w2/),
     ]);
   });
 
   test("compares the interrupted node with its health from before the upgrade", async () => {
-    const sim = await killedRollout((each) => each.inject("losesDiskOnReboot", "w1"));
+    const sim = await killedRollout(stored, (each) => each.inject("losesDiskOnReboot", "w1"));
     const run = await sim.up();
     expect(run.stops.flatMap(({ facts = [] }) => facts).join()).toContain("/dev/sdb");
     expect(run.changes.join()).not.toContain("w2");
