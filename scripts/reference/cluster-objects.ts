@@ -19,6 +19,9 @@ export const clusterObjects: Record<string, Record<string, string>> = {
       "Labels of a Node that a kubelet cannot write. They show that phoebe has cordoned the node, " +
       "and which taints and restricted labels phoebe has set on a worker. phoebe only removes " +
       "what it has marked in this way",
+    "phoebe.dev/unfinished-rollout":
+      "Not a label, but the finalizer of `phoebe-baseline`. A request to delete that ConfigMap " +
+      "waits until the rollout has finished, so that no cleanup tool can end a halt",
     "phoebe.dev/node-record":
       "The label of all records: `kubectl -n kube-system get configmaps -l phoebe.dev/node-record`",
   },

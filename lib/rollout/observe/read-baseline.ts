@@ -14,6 +14,8 @@ export const baselineConfigMap = {
   collection: "/api/v1/namespaces/kube-system/configmaps",
   name: "phoebe-baseline",
   key: "baseline.json",
+  /** Keeps a tool that deletes unused ConfigMaps from ending a rollout, and with it a halt. */
+  finalizer: "phoebe.dev/unfinished-rollout",
 };
 
 /**
@@ -33,6 +35,7 @@ export async function readBaseline(api: KubernetesClient): Promise<StoredBaselin
       "It records what worked before an unfinished rollout. Deleting it ends any halt, and whatever\n" +
       "is broken by then no longer stops the rollout. So first check your workloads, and if your last\n" +
       "edit has broken one, revert that edit in your files. Then run:\n" +
+      `  kubectl -n kube-system patch configmap ${name} -p '{"metadata":{"finalizers":null}}'\n` +
       `  kubectl -n kube-system delete configmap ${name}`,
   });
   return baseline && { ...baseline, resourceVersion };

@@ -210,7 +210,9 @@ describe.each([
     store: (sim: Simulation, fields: Json) =>
       storeBaseline(sim, { ...baselines.killed, ...fields }),
     damage: { workloads: { a: { revision: "b", working: [], lacking: 0 } } },
-    command: "kubectl -n kube-system delete configmap phoebe-baseline",
+    command:
+      `patch configmap phoebe-baseline -p '{"metadata":{"finalizers":null}}'\n` +
+      "  kubectl -n kube-system delete configmap phoebe-baseline",
     runCommand: ({ cluster }: Simulation) => Object.assign(cluster, { baseline: undefined }),
   },
   {

@@ -1,6 +1,7 @@
 /** Writes the ConfigMap that holds the baseline (model/baseline.ts), and the changes in it. */
 
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
+import type { ConfigMap } from "../../../clients/kubernetes/types.ts";
 import { commandLine } from "../../../util/command-line.ts";
 import { UserError } from "../../../util/errors.ts";
 import { toStored } from "../../../util/stored.ts";
@@ -18,7 +19,7 @@ import {
   type StoredBaseline,
 } from "../../observe/read-baseline.ts";
 
-const { collection, name, key } = baselineConfigMap;
+const { collection, name, key, finalizer } = baselineConfigMap;
 const path = `${collection}/${name}`;
 
 /** The API server's limit. */
@@ -51,7 +52,7 @@ export async function writeBaseline(
   const body = {
     apiVersion: "v1",
     kind: "ConfigMap",
-    metadata: { name, resourceVersion: stored?.resourceVersion },
+    metadata: { name, resourceVersion: stored?.resourceVersion, finalizers: [finalizer] },
     data: { [key]: text },
   };
   await api.request(stored ? path : collection, { method: stored ? "PUT" : "POST", body });
@@ -66,12 +67,17 @@ export async function updateBaseline(api: KubernetesClient, next: (stored: Basel
 }
 
 /**
- * Deletes the ConfigMap, which ends the rollout.
+ * Removes the ConfigMap's finalizer, and deletes the ConfigMap, which ends the rollout.
  *
  * @throws {ApiError} With status 409 if another process has written the ConfigMap since the read.
  */
-export async function deleteBaseline(api: KubernetesClient, { resourceVersion }: StoredBaseline) {
-  await api.request(path, { method: "DELETE", body: { preconditions: { resourceVersion } } });
+export async function deleteBaseline(api: KubernetesClient, stored: StoredBaseline): Promise<void> {
+  const body = { metadata: { resourceVersion: stored.resourceVersion, finalizers: null } };
+  const { metadata } = await api.request<ConfigMap>(path, { method: "PATCH", body });
+  // If someone has asked for the deletion already, Kubernetes has just carried it out.
+  if (metadata.deletionTimestamp) return;
+  const preconditions = { resourceVersion: metadata.resourceVersion };
+  await api.request(path, { method: "DELETE", body: { preconditions } });
 }
 
 /**

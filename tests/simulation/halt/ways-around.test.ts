@@ -1,0 +1,47 @@
+/** What a user or a tool does during a halt lets the damage reach no further node. */
+
+import { describe, expect, test } from "vitest";
+import { baselineConfigMap } from "../../../lib/rollout/observe/read-baseline.ts";
+import type { Simulation } from "../simulation.ts";
+import { converge, expectFailed, killUpAfter, smallCluster } from "../support/helpers.ts";
+
+const damagedIn = ({ cluster }: Simulation): string[] =>
+  cluster.machines.filter(({ harm }) => harm).map(({ hostname }) => hostname);
+
+describe("undoing a harmless edit", () => {
+  /** Halts at c1's harmful edit, in a rollout that has given every node a harmless one. */
+  async function halted(): Promise<Simulation> {
+    const sim = await smallCluster({ workers: 2 });
+    sim.stack.patch("sysctl");
+    const { collection, name } = baselineConfigMap;
+    await killUpAfter(sim, `PATCH ${collection}/${name}`);
+    sim.stack.patch("breakPods");
+    expectFailed(await sim.up(), ["halted"]);
+    return sim;
+  }
+
+  test("keeps the harmful edit from the nodes that go back", async () => {
+    const sim = await halted();
+    sim.stack.revert("sysctl");
+    expectFailed(await sim.up(), ["halted"]);
+    expect(damagedIn(sim)).toEqual(["c1"]);
+    sim.stack.revert("breakPods");
+    await converge(sim);
+  });
+});
+
+test("a halt outlasts a request to delete its ConfigMap, which takes effect at the end", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.stack.patch("breakPods");
+  expectFailed(await sim.up(), ["halted"]);
+  const { metadata } = sim.cluster.baseline;
+  // This is all that Kubernetes does to an object that has a finalizer.
+  expect(metadata.finalizers).toEqual([baselineConfigMap.finalizer]);
+  metadata.deletionTimestamp = "2026-01-01T00:00:00Z";
+
+  expectFailed(await sim.up(), ["halted"]);
+  expect(damagedIn(sim)).toEqual(["c1"]);
+  sim.stack.revert("breakPods");
+  await converge(sim);
+  expect(sim.cluster.baseline).toBeUndefined();
+});
