@@ -3,7 +3,8 @@
  * writes such a setting while the config has it, and never restores the earlier value.
  *
  * @see link_spec.go and ethernet_spec.go in Talos's controllers/network, and kernel_module_spec.go
- *   and kernel_param_spec.go in controllers/runtime, and etcfile.go in controllers/files
+ *   and kernel_param_spec.go in controllers/runtime, etcfile.go and udev.go in controllers/files,
+ *   and wireguard_spec.go in adapters/network
  */
 import { hash } from "node:crypto";
 import { diffTrees } from "../util/diff.ts";
@@ -16,7 +17,10 @@ import { type Documents, readAll, readByDocument } from "./read.ts";
 
 /** A setting that outlives its removal. It has no value, so it can be shown and stored. */
 export interface Leftover {
-  /** A link's field, such as `mtu`, or else the ID of a kernel module, a parameter or a file. */
+  /**
+   * A link's field, such as `mtu`, or the ID of a kernel module or a parameter. A file, a udev rule
+   * and a WireGuard peer's key are identified by a digest (`withDigest`).
+   */
   readonly key: string;
   /** The link's name or alias, or a digest of its legacy selector. */
   readonly link?: string;
@@ -26,16 +30,23 @@ export interface Leftover {
 
 const isSelected = (link: string) => link.startsWith("#");
 
-const hostFilePrefix = "file #";
-const describeKey = (key: string) =>
-  key.startsWith(hostFilePrefix) ? `${pathOf("hostFiles", "document")}'s effect on /etc` : key;
+/** Builds the key of a setting whose identity may be secret. */
+const withDigest = (kind: string, id: unknown): string =>
+  `${kind} #${hash("sha256", String(id)).slice(0, 8)}`;
+
+function describeKey(key: string): string {
+  const [kind = key] = key.split(" #");
+  return kind === "file" ? `${pathOf("hostFiles", "document")}'s effect on /etc` : kind;
+}
 
 /** Such as `mtu of eth0, module zfs`. */
 export const describeLeftovers = (leftovers: readonly Leftover[]) =>
   [
     ...new Set(
       leftovers.map(({ key, link }) =>
-        link ? `${key} of ${isSelected(link) ? "a selected link" : link}` : describeKey(key),
+        link
+          ? `${describeKey(key)} of ${isSelected(link) ? "a selected link" : link}`
+          : describeKey(key),
       ),
     ),
   ].join(", ");
@@ -68,8 +79,14 @@ export function stillLeft(leftovers: readonly Leftover[], before: string, after:
     (isIndirect(before, from.link) || isIndirect(after, to.link)) &&
     !(isAlias(after, from.link) && isAlias(after, to.link));
 
+  // Talos deletes a WireGuard peer together with its key.
+  const possibleKeys = wireguardPeersIn(documentsIn(after)).map(({ setting }) => setting);
+  const isOfRemovedPeer = (each: Leftover) =>
+    describeKey(each.key) === presharedKey && !has(possibleKeys, each);
+
   return leftovers.filter((each) => {
     if (has(wanted, each)) return false;
+    if (isOfRemovedPeer(each)) return false;
     if (each.isCreated) return links.includes(each.link ?? "");
     return !added.some((to) => hasMovedTo(to, each));
   });
@@ -127,9 +144,29 @@ function lastingSettingsIn(config: string): LastingSetting[] {
   // /etc is an overlay, so removing a file also hides a file of Talos or of an extension that it
   // had replaced. Nothing shows whether there is such a file. A document's name may be secret.
   const ofFiles = [...readByDocument(documents, "hostFiles").keys()].map((id) => ({
-    key: hostFilePrefix + hash("sha256", id).slice(0, 8),
+    key: withDigest("file", id),
   }));
-  return [...ofLinks, ...ofMembers, ...ofKernel, ...ofFiles];
+  // udev runs the remaining rules again, which undoes nothing that a rule has written or started.
+  const ofUdev = stringsIn(readAll(documents, "udevRuleTexts")).map((rule) => ({
+    key: withDigest("udev rule", rule),
+  }));
+  // Talos sends the kernel no key for a peer that has none, which means "keep the present key".
+  const ofPeers = wireguardPeersIn(documents).flatMap(({ setting, hasKey }) =>
+    hasKey ? setting : [],
+  );
+  return [...ofLinks, ...ofMembers, ...ofKernel, ...ofFiles, ...ofUdev, ...ofPeers];
+}
+
+const presharedKey = "presharedKey";
+
+/** Lists the WireGuard peers, each with the setting that its preshared key is or would be. */
+function wireguardPeersIn(documents: Documents): { setting: Leftover; hasKey: boolean }[] {
+  return linksIn(documents).flatMap(({ link, isCreated, fields }) =>
+    listAt(fields, "peers").map((peer) => ({
+      setting: { key: withDigest(presharedKey, valueAt(peer, "publicKey")), link, isCreated },
+      hasKey: Boolean(valueAt(peer, presharedKey)),
+    })),
+  );
 }
 
 interface ConfiguredLink {

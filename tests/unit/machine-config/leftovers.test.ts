@@ -14,6 +14,9 @@ const alias = ofKind("LinkAliasConfig");
 const legacy = (...interfaces: object[]) => ({ machine: { network: { interfaces } } });
 const jumbo = { mtu: 9000 };
 const eth0 = link("eth0", jumbo);
+const udev = (...rules: string[]) => ({ kind: "UdevRulesConfig", rules });
+const tunnel = (...peers: object[]) => ofKind("WireguardConfig")("wg0", { peers });
+const keyedPeer = { publicKey: "a", presharedKey: "secret" };
 const leftBy = (before: object[], after: object[]) =>
   describeLeftovers(findLeftovers(config(before), config(after)));
 
@@ -53,6 +56,9 @@ test.each<[string, object[], object[], string]>([
     [ethernet("eth0", { features: { gro: true } })],
     "features.tso of eth0",
   ],
+  ["a udev rule", [udev("a", "b")], [udev("a")], "udev rule"],
+  ["a legacy udev rule", [{ machine: { udev: { rules: ["a"] } } }], [], "udev rule"],
+  ["a peer's key", [tunnel(keyedPeer)], [tunnel({ publicKey: "a" })], "presharedKey of wg0"],
   ["a kernel module", [{ kind: "KernelModuleConfig", name: "zfs" }], [], "module zfs"],
   [
     "a one-way sysctl",
@@ -87,6 +93,10 @@ test.each<[string, object[], object[]]>([
   ],
   ["moving from a name to an alias", [eth0], [alias("net%d"), link("net0", jumbo)]],
   ["putting a card into a bond", [eth0], [bond("b", { links: ["eth0"] })]],
+  ["adding a udev rule", [udev("a")], [udev("b", "a")]],
+  ["moving a udev rule to a document", [{ machine: { udev: { rules: ["a"] } } }], [udev("a")]],
+  ["changing a peer's key", [tunnel(keyedPeer)], [tunnel({ ...keyedPeer, presharedKey: "new" })]],
+  ["deleting a peer with a key", [tunnel(keyedPeer)], [tunnel({ publicKey: "b" })]],
   ["removing an ordinary sysctl", [{ machine: { sysctls: { "vm.swappiness": "1" } } }], []],
 ])("%s leaves nothing", (_, before, after) => {
   expect(leftBy(before, after)).toBe("");
