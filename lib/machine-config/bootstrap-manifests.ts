@@ -5,8 +5,8 @@
  */
 
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./addons.ts";
-import { factAbout, overlaps } from "./lookup.ts";
-import { documentsIn, type SettingChange } from "./parse.ts";
+import { factAbout, isWithin, overlaps } from "./lookup.ts";
+import { changesBetween, documentsIn, type SettingChange } from "./parse.ts";
 import { readAll, readSetting } from "./read.ts";
 
 /**
@@ -39,6 +39,12 @@ export const mayAlterManifests = (change: SettingChange): boolean =>
 export function isManifestChange({ path }: SettingChange): boolean {
   return factAbout(path, "manifest") === true;
 }
+
+/** Lists the edits of bootstrap manifests in a config, apart from kube-proxy's version. */
+export const manifestEditsIn = (active: string, config: string): SettingChange[] =>
+  changesBetween(active, config).filter(
+    (change) => isManifestChange(change) && !isWithin(change.path, "proxyImage"),
+  );
 
 /** Keeps the host and the file name, because the rest of a URL may hold credentials. */
 function shortenUrl(text: unknown): string {

@@ -1,5 +1,7 @@
 /** Selects the gates (safety checks) that a change of a node has to pass (change.ts). */
 
+import { manifestEditsIn } from "../../machine-config/bootstrap-manifests.ts";
+import { changesBetween } from "../../machine-config/parse.ts";
 import { minorOf } from "../../util/versions.ts";
 import { Gates } from "../gates/gates.ts";
 import { adviseSkipping, type GateRequest, gatesThatNeedApi, isSkipped } from "../gates/select.ts";
@@ -48,10 +50,10 @@ export async function selectGates(context: Context, attempt: Attempt): Promise<G
     case "api-unreachable":
     case "api-down": {
       const mayRepairApi = isControlPlane(node) && situation === "api-down";
+      const isRepair =
+        request.disruption === "outage" || (request.disruption === "live" && mayRepairApi);
       const needsNoApi =
-        request.disruption === "outage" ||
-        (request.disruption === "live" && mayRepairApi) ||
-        isSkipped(context, request, "lease");
+        (isRepair && !onlyEditsManifests(attempt)) || isSkipped(context, request, "lease");
       if (needsNoApi) return Gates.select(context, request);
       const advise = adviseSkipping(context, request, gatesThatNeedApi(request));
       await withApi(context, listNodes).catch(advise);
@@ -60,6 +62,14 @@ export async function selectGates(context: Context, attempt: Attempt): Promise<G
     case "not-joined":
       return Gates.none(context, request);
   }
+}
+
+/** Whether a change only edits Talos's manifests, which cannot repair the Kubernetes API. */
+function onlyEditsManifests({ target, change }: Attempt): boolean {
+  if (change.type !== "config") return false;
+  const { active } = target.observedNode;
+  const edits = manifestEditsIn(active, change.config);
+  return edits.length > 0 && edits.length === changesBetween(active, change.config).length;
 }
 
 /**

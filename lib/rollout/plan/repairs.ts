@@ -1,6 +1,12 @@
 /** Decides what a node gets before any other node changes: a repair, a revert, or a fix. */
 
-import { effectiveChanges, livePartOf, modeOf } from "../../machine-config/impact.ts";
+import { manifestEditsIn } from "../../machine-config/bootstrap-manifests.ts";
+import {
+  effectiveChanges,
+  livePartOf,
+  modeOf,
+  withoutChanges,
+} from "../../machine-config/impact.ts";
 import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey } from "../../machine-config/read.ts";
@@ -49,7 +55,7 @@ function selectRepairs(situation: Situation): Stage[] {
   const { node, machine, kubeNode, upgrade } = situation;
   const active = mayHaveJoined(machine) ? machine.active : noConfig;
   const declared = configBeforeImage(situation, withRunningVersions(node, active, situation));
-  const config = withoutUnsafeReboot(machine, declared);
+  const config = withoutUnrecordedManifests(situation, withoutUnsafeReboot(machine, declared));
 
   if (upgrade && dropsDocumentForDowngrade(situation, config))
     return [configRepair(config), imageRepair(config)];
@@ -217,4 +223,19 @@ function withoutUnsafeReboot(machine: ConfiguredNode, config: string): string {
   return needsReboot && losesPodsInReboot(machine)
     ? livePartOf(active, config, talosVersion)
     : config;
+}
+
+/**
+ * Removes the edits of Talos's manifests from a repair that is made without the Kubernetes API. They
+ * cannot repair the API, and reach their objects only if the baseline records them
+ * (actions/update-manifests.ts). So they follow with the rest of the node's config.
+ */
+function withoutUnrecordedManifests(
+  { node, machine, observed }: Situation,
+  config: string,
+): string {
+  if (observed.api.state === "ready" || !isControlPlane(node) || !mayHaveJoined(machine))
+    return config;
+  const edits = manifestEditsIn(machine.active, config);
+  return edits.length > 0 ? withoutChanges(machine.active, config, edits) : config;
 }

@@ -105,6 +105,15 @@ describe("an edit of Talos's manifests", () => {
     expect(commandIn(sim)).toContain("--metrics-bind-address=0.0.0.0:10249");
   });
 
+  test("reaches kube-proxy in the run that repairs the only API server", async () => {
+    const sim = await smallCluster();
+    sim.drift("c1", "crashApiServer");
+    sim.wait(120);
+    sim.stack.patch(flag, "c1");
+    await converge(sim);
+    expect(commandIn(sim)).toContain("--metrics-bind-address=0.0.0.0:10249");
+  });
+
   test("survives a killed run and a phoebe reboot", async () => {
     const sim = await smallCluster();
     sim.stack.patch(flag, "c1");
