@@ -259,6 +259,18 @@ test("no second cluster is bootstrapped beside an undeclared control plane node"
   expectFailed(await sim.up(), ["cluster-existed", "nodes that are not declared: c1"]);
 });
 
+test("a control plane that replaces the whole old one keeps its version of Kubernetes", async () => {
+  const sim = await Simulation.running({ controlPlane: 1, workers: 0 });
+  sim.stack.remove("c1");
+  sim.addNode("c2");
+  sim.stack.kubernetesVersion = "v1.37.0";
+  expect((await sim.preview()).prevented.refusals).toMatchObject([
+    { check: "kubernetes-upgrade-path", remedies: [{ action: "set-version", version: "v1.35.1" }] },
+  ]);
+  sim.stack.kubernetesVersion = "v1.35.1";
+  expect((await sim.preview()).prevented.refusals).toEqual([]);
+});
+
 describe("remove-node", () => {
   test.each(["Ready", "NotReady", "unregistered"])(
     "does not wipe the last replica on a %s node",
