@@ -8,13 +8,14 @@ import { forgetUndoneChange } from "../gates/baseline/write.ts";
 import type { Gates } from "../gates/gates.ts";
 import { onlyUndoes } from "../halt/reverts.ts";
 import { decideRollback, type RollbackDecision } from "../health/rollback.ts";
-import { isBroken } from "../model/conditions.ts";
+import type { Baseline } from "../model/baseline.ts";
+import { conditionId, failing, isBroken } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { stateIdOf } from "../model/skips.ts";
 import { tryApi } from "../observe/kubernetes.ts";
 import { readBaseline } from "../observe/read-baseline.ts";
 import { factsOf, StalePlanError, StopError } from "../stop/error.ts";
-import { repair } from "../stop/remedy.ts";
+import { type Remedy, repair } from "../stop/remedy.ts";
 import { type Stop, withRemedies } from "../stop/stop.ts";
 import { endangersBoot } from "../validation/volumes.ts";
 import { describePaths, restorePreviousConfig } from "./configure.ts";
@@ -63,9 +64,28 @@ export async function handleFailure(
     stop.code === "not-rolled-back" && !isBroken(attempt.before?.faults ?? []);
   if (mayBeVersionsFault || keepsSuspectEdit) {
     const { goBack, changed } = await readRolloutSoFar(context, target.peers, gates.baseline);
-    return new StopError({ ...withRemedies(stop, goBack), changed, undoing });
+    const fix = adviseOnOlderFaults(attempt, gates.baseline, cause);
+    return new StopError({ ...withRemedies(stop, [...goBack, ...fix]), changed, undoing });
   }
   return undoing ? new StopError({ ...stop, undoing }) : error;
+}
+
+/**
+ * Advises looking for another cause if a node that has failed verification had all of its faults
+ * before the rollout's first change, as a reinstalled node may. Going back will hardly cure them.
+ */
+function adviseOnOlderFaults(
+  attempt: Attempt,
+  baseline: Baseline | undefined,
+  cause: unknown,
+): Remedy[] {
+  const ownEntries = editWithUpgradeOf(attempt) ? 2 : 1;
+  const isFirstChange = baseline?.changes.length === ownEntries && !baseline.releases;
+  if (!isFirstChange || !(cause instanceof VerificationError)) return [];
+  const earlier = failing(attempt.target.observedNode.details?.conditions ?? []).map(conditionId);
+  const faults = failing(cause.faults);
+  const areOlder = faults.every((fault) => earlier.includes(conditionId(fault)));
+  return faults.length > 0 && areOlder ? [{ action: "fix", because: "other cause" }] : [];
 }
 
 /** Describes the undo of the rollout that the failed change has left unfinished, if any. */

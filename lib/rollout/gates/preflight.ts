@@ -59,7 +59,7 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   });
   if (stalled.length === 0) return;
 
-  const stops = await joinStorageStops(context, stalled);
+  const stops = await joinStorageStops(context, stalled, scope);
   const mayBeDueToCordon = stops.some(
     ({ code }) => code === "storage-degraded" || code === "health-check-fails",
   );
@@ -70,7 +70,11 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
 }
 
 /** Joins the stops at degraded storage into one stop, which says where copies have failed. */
-async function joinStorageStops(context: ReadContext, stops: readonly Stop[]): Promise<Stop[]> {
+async function joinStorageStops(
+  context: ReadContext,
+  stops: readonly Stop[],
+  { pausedRepairs }: PreflightScope,
+): Promise<Stop[]> {
   const atStorage = stops.filter(({ code }) => code === "storage-degraded");
   const others = stops.filter((stop) => !atStorage.includes(stop));
   if (atStorage.length === 0) return others;
@@ -80,5 +84,5 @@ async function joinStorageStops(context: ReadContext, stops: readonly Stop[]): P
     remedies: atStorage.flatMap(({ remedies = [] }) => remedies),
     isRefusedByStorage: atStorage.some((stop) => stop.isRefusedByStorage),
   };
-  return [...others, await withFailedCopies(context, joined)];
+  return [...others, await withFailedCopies(context, joined, pausedRepairs)];
 }

@@ -35,8 +35,12 @@ export function preflightScopeOf(
   const refsOf = (hostnames: readonly string[]) =>
     declared.nodes.filter(({ hostname }) => hostnames.includes(hostname)).map(refOf);
   const losesQuorum = members.length === 2 && members.some((name) => rebooted.includes(name));
+  const pausedRepairs = changes.paused
+    .filter(({ tasks }) => tasks.some(({ action }) => action.phase === "repair"))
+    .map(({ node }) => refOf(node));
   return {
     reboots: refsOf(rebooted),
+    ...(pausedRepairs.length > 0 && { pausedRepairs }),
     ...(lacksDrivers(sources, changes) && {
       uncheckedReboots: refsOf(hostnamesOf(changes.actions.filter(reboots))),
     }),
@@ -49,7 +53,7 @@ export function preflightScopeOf(
 /**
  * Whether several members reboot although the storage drivers are unknown, as when the run first
  * has to repair the Kubernetes API. A `skip/lease` entry is for reboots without that API. If only
- * repairs reboot, each of them checks the drivers itself (actions/change.ts).
+ * repairs reboot, each of them checks the drivers itself (actions/change-gates.ts).
  */
 function lacksDrivers(
   { observed, workFacts, allowedForRun }: PlanSources,

@@ -137,7 +137,10 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "remove-node":
       return wayToRemove(sim, remedy);
     case "restore":
-      return hasLostQuorum(sim.cluster) && ((followUp) => followUp(() => sim.restore()));
+      return (
+        hasLostQuorum(sim.cluster) &&
+        ((followUp) => followUp(untilDone(sim, "'s restore: succeeded", () => sim.restore())))
+      );
     case "erase-data":
       if (remedy.in === "entry") return false;
       return () => Object.assign(user, { eraseData: [...user.eraseData, ...remedy.names] });
@@ -280,11 +283,20 @@ function wayToRemove(
     return () => sim.removeNode(hostname, "lost");
 
   // A remedy on the way may remove it as lost.
+  const remove = () => sim.removeNode(hostname, "reset");
+  return (followUp) => followUp(untilDone(sim, `${hostname} --lost: succeeded`, remove));
+}
+
+/**
+ * Returns a command that gives way to `pulumi up` once a remedy of one of its stops has done its work.
+ *
+ * @param success - What the cluster's history then says.
+ */
+function untilDone(sim: Simulation, success: string, command: Command): Command {
   const { history } = sim.cluster;
   const start = history.length;
-  const isRemoved = () =>
-    history.slice(start).some(({ text }) => text.includes(`${hostname} --lost: succeeded`));
-  return (followUp) => followUp(() => (isRemoved() ? sim.up() : sim.removeNode(hostname, "reset")));
+  const isDone = () => history.slice(start).some(({ text }) => text.includes(success));
+  return () => (isDone() ? sim.up() : command());
 }
 
 /**
