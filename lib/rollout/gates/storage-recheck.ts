@@ -70,7 +70,10 @@ export function storageRechecker(
       const worse = worseThan(passed.problems, awaitedIn(await readStorage(context, api)));
       facts.push(...messagesOf(withoutAllowed(worse, allowedIn(context))));
     }
-    if (facts.length === 0) return;
+    if (facts.length === 0) {
+      failingSince = undefined;
+      return;
+    }
     const message = abbreviate(facts, "; ");
     failingSince ??= context.clock.now();
     if (context.clock.now() - failingSince < patienceSeconds) throw new RetryableError(message);
@@ -84,6 +87,6 @@ function findLostCopies({ nodeName, copies }: PassedStorage, current: WorkingCop
     nodeNames.filter((each) => each !== nodeName).length;
   return [...copies].flatMap(([name, earlier]) => {
     const [before, now] = [countElsewhere(earlier), countElsewhere(current.get(name) ?? earlier)];
-    return now < before ? `of ${name} on other nodes, ${before - now} of ${before} failed` : [];
+    return now < before ? `${name} on other nodes: ${before - now} of ${before} failed` : [];
   });
 }

@@ -41,3 +41,15 @@ test("a node that is not drained does not reboot after a new storage problem", a
   expectFailed(run, ["storage-degraded"]);
   expect(disruptionsOf(run)).toEqual([]);
 });
+
+test("the error names a replica that fails in every drain", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  const failReplica = (call: string) =>
+    call === "drained w1" && sim.injectFor(50, "replicaFailed", "w2");
+  sim.onEveryCall(failReplica, "after");
+  const run = await sim.up();
+  expectFailed(run, ["keeps-changing", "the replicas of shared (Longhorn) on other nodes"]);
+  expect(disruptionsOf(run)).not.toContain("reboot w1");
+  expect(sim.isCordoned("w1")).toBe(false);
+});
