@@ -35,9 +35,8 @@ function argumentsAddedBy(entries: readonly string[]): string[] {
   return [...new Set(all.filter((argument) => isAdded(argumentNameOf(argument))))];
 }
 
-/** Returns the name that an entry such as `-console` removes. Undefined for any other entry. */
-export const nameRemovedBy = (argument: string): string | undefined =>
-  /^-([^=]+)$/.exec(argument)?.[1];
+/** Returns what an entry such as `-console` or `-console=tty0` removes. Undefined for others. */
+export const removedBy = (argument: string): string | undefined => /^-(.+)/.exec(argument)?.[1];
 
 /**
  * Lists the arguments that a schematic, given as YAML, adds, and then its removals, such as
@@ -45,8 +44,11 @@ export const nameRemovedBy = (argument: string): string | undefined =>
  */
 export function schematicArgumentsOf(schematic: string): string[] {
   const entries = schematicStringsAt(schematic, "customization", "extraKernelArgs");
-  const removals = splitArguments(entries.join(" ")).filter(nameRemovedBy);
-  return [...argumentsAddedBy(entries), ...new Set(removals)];
+  const removals = splitArguments(entries.join(" ")).filter(removedBy);
+  // After `-name=value`, Talos takes `-name` for one more value.
+  const counts = (entry: string) =>
+    entry.includes("=") || removals.find((each) => argumentNameOf(each) === entry) === entry;
+  return [...argumentsAddedBy(entries), ...new Set(removals.filter(counts))];
 }
 
 /** Lists the arguments that a config adds at the installation. An upgrade does not read them. */
@@ -55,14 +57,15 @@ export const configArgumentsOf = (config: string) =>
 
 /**
  * Selects the `wanted` arguments that are not in effect in a command line. A removal is in effect
- * if each remaining argument of that name is itself wanted.
+ * if each argument that it matches, by name or by name and value, is gone or is itself wanted.
  */
 export function missingFrom(commandLine: string, wanted: readonly string[]): string[] {
   const present = splitArguments(commandLine);
-  const otherNames = present.filter((each) => !wanted.includes(each)).map(argumentNameOf);
+  const others = present.filter((each) => !wanted.includes(each));
+  const removable = [...others, ...others.map(argumentNameOf)];
   return wanted.filter((argument) => {
-    const removed = nameRemovedBy(argument);
-    return removed ? otherNames.includes(removed) : !present.includes(argument);
+    const removed = removedBy(argument);
+    return removed ? removable.includes(removed) : !present.includes(argument);
   });
 }
 

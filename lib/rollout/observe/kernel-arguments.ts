@@ -10,7 +10,7 @@ import {
   grubGuide,
   grubIgnoresSchematic,
   missingFrom,
-  nameRemovedBy,
+  removedBy,
   schematicArgumentsOf,
 } from "../../machine-config/kernel-arguments.ts";
 import { commandLine } from "../../util/command-line.ts";
@@ -45,7 +45,7 @@ export async function readKernelArgumentConditions(
   return (await readMissingArguments(context, node, schematic)).map((argument) => {
     // The part is stored in the cluster, and the argument may be secret.
     const part = `argument/${sha256(argument).slice(0, 6)}`;
-    const removed = nameRemovedBy(argument);
+    const removed = removedBy(argument);
     return condition(nodeSubject(node, part), "KernelArgumentSet", {
       reason: "Missing",
       message: removed

@@ -26,6 +26,9 @@ test.each([
 test.each([
   [["-console"], "console=tty0", ["-console"]],
   [["-console"], "consoleblank=0", []],
+  [["-console=tty0"], "console=tty0 console=ttyS0", ["-console=tty0"]],
+  [["-console=tty0"], "console=ttyS0", []],
+  [["-console=tty0", "-console"], "console=ttyS0", []],
   [["-selinux", "selinux=0"], "selinux=1 selinux=0", ["-selinux"]],
   [["-selinux", "selinux=0"], "selinux=0", []],
 ])("of %j, the command line %j has ignored %j", (entries, booted, ignored) => {
