@@ -18,6 +18,12 @@ export const addressOfCidr = (cidr: string) => normalizeAddress(cidr.replace(/\/
 /** Returns the normalized static addresses, without prefix lengths. */
 export const staticAddressesIn = (config: string) => staticCidrsIn(config).map(addressOfCidr);
 
+/** Returns the addresses of the declared name servers. */
+export const nameServersIn = (config: string): string[] =>
+  readAll(documentsIn(config), "nameservers").map((each) =>
+    String(valueAt(each, "address") ?? each),
+  );
+
 /** Whether DHCP is explicitly enabled on any link. Talos also uses it if no link is configured. */
 export const enablesDhcp = (config: string) => readAll(documentsIn(config), "dhcp").some(Boolean);
 

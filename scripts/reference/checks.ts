@@ -56,7 +56,7 @@ The test pods use the images \`registry.k8s.io/pause\` and
 | \`cluster-dns\` | Looks up the \`kubernetes\` Service from that pod, by its full name and its short name. |
 | \`external-names\` | Looks up \`registry.k8s.io\` from that pod, if the node's proxy or mirror is an IP address or \`localhost\`. |
 | \`egress\` | Connects from that pod to \`registry.k8s.io\`, or to the node's proxy or mirror. |
-| \`time-server\` | Makes the node query its time servers. |
+| \`time-server\` | Makes the node query its time servers. With NTS, a pod on the node's network also connects to their port 4460. |
 | \`endpoint\` | Connects to the cluster's endpoint from your computer. |
 
 phoebe also connects from your computer to the TCP ports of each LoadBalancer Service.`;

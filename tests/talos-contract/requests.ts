@@ -36,6 +36,8 @@ export function authenticatedRequests(
     moduleParameter: () => talos.moduleParameter(address, "nbd", "nbds_max"),
     validateConfig: () => talos.validateConfig(address, machineConfig),
     dhcpServers: () => talos.dhcpServers(address),
+    gateways: () => talos.gateways(address),
+    ntsServers: () => talos.ntsServers(address),
     timeServerError: () => talos.timeServerError(address),
     platform: () => talos.platform(address),
     usesSecureBoot: () => talos.usesSecureBoot(address),

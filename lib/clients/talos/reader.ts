@@ -183,15 +183,41 @@ export class TalosReader {
     return errors.includes(undefined) ? undefined : errors[0];
   }
 
-  async dhcpServers(address: string) {
-    const read = async (kind: DhcpServer["kind"], type: "resolverspecs" | "timeserverspecs") =>
-      (await this.api.get(address, type)).flatMap(({ metadata, spec }) => {
-        const [, link] = /^dhcp[46]\/(.+)\//.exec(metadata.id) ?? [];
-        const servers = "servers" in spec ? spec.servers : spec.timeServers;
-        return link ? servers.map((server) => ({ kind, address: server, link })) : [];
-      });
-    const lists = [read("name server", "resolverspecs"), read("time server", "timeserverspecs")];
-    return (await Promise.all(lists)).flat();
+  async ntsServers(address: string) {
+    const [status] = await this.api.get(address, "timeservers");
+    return status?.spec.useNTS ? status.spec.timeServers : [];
+  }
+
+  async dhcpServers(address: string, state: "configured" | "maintenance" = "configured") {
+    const api = this.#apiFor(state);
+    const [resolvers, times] = await Promise.all([
+      api.get(address, "resolverspecs"),
+      api.get(address, "timeserverspecs"),
+    ]);
+    const leased = (id: string, kind: DhcpServer["kind"], values: readonly string[]) => {
+      const [, link] = /^dhcp[46]\/(.+)\//.exec(id) ?? [];
+      return link ? values.map((value) => ({ kind, address: value, link })) : [];
+    };
+    return [
+      ...resolvers.flatMap(({ metadata: { id }, spec }) => [
+        ...leased(id, "name server", spec.servers),
+        ...leased(id, "search domain", spec.searchDomains),
+      ]),
+      ...times.flatMap(({ metadata: { id }, spec }) => leased(id, "time server", spec.timeServers)),
+    ];
+  }
+
+  async gateways(address: string) {
+    const routes = (await this.api.get(address, "routes")).map(({ spec }) => spec);
+    return routes
+      .filter(({ dst, table, gateway }) => !dst && table === "main" && gateway.includes("."))
+      .map(
+        ({ gateway, outLinkName: link = "" }): DhcpServer => ({
+          kind: "gateway",
+          address: gateway,
+          link,
+        }),
+      );
   }
 
   async platform(address: string) {

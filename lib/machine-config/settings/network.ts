@@ -67,6 +67,10 @@ export const networkRows = {
     legacy: ["machine.network.interfaces.addresses", "machine.network.interfaces.vlans.addresses"],
     document: "*Config.addresses.address",
   },
+  staticRoutes: {
+    legacy: ["machine.network.interfaces.routes", "machine.network.interfaces.vlans.routes"],
+    document: "*Config.routes",
+  },
   // The documents enable DHCP by being present.
   dhcp: {
     legacy: ["machine.network.interfaces.dhcp", "machine.network.interfaces.vlans.dhcp"],

@@ -6,14 +6,16 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Service } from "../../clients/kubernetes/types.ts";
 import type { DhcpServer, MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
+import { findClusterSubnet } from "../../machine-config/cluster-subnets.ts";
 import { overlayIn } from "../../machine-config/image-traits.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
-import { enablesDhcp, virtualIpsIn } from "../../machine-config/network.ts";
+import { enablesDhcp, nameServersIn, virtualIpsIn } from "../../machine-config/network.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import { orUnknown } from "../model/wait.ts";
 import { listItems } from "./kubernetes.ts";
 
 /** The links and addresses of a blank or running machine, and how its config uses the links. */
@@ -23,7 +25,7 @@ export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses
   readonly addressesByLink?: Readonly<Record<string, readonly string[]>>;
   /** The machine's config, and how that config uses the links. Absent on a blank machine. */
   readonly active?: { readonly config: string; readonly linkUses: readonly LinkUse[] };
-  /** Read for a running machine if its new config does not ask for DHCP. Absent if that fails. */
+  /** What DHCP provides to a running machine. The gateways only if all of its DHCP may end. */
   readonly dhcpServers?: readonly DhcpServer[];
 }
 
@@ -31,11 +33,14 @@ export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses
 export interface ObservedFacts extends MachineFacts, ObservedNetwork {
   /** Set only if the declared image has an overlay. */
   readonly architecture?: string;
+  /** Set only if one of its name servers may run in the cluster. */
+  readonly servers?: ObservedServers;
 }
 
 /** @throws {ClientError} If a request fails. */
 export async function readMachineFacts(
   { talos }: ReadContext,
+  api: KubernetesClient | undefined,
   address: string,
   { machineConfig: config, schematic }: Pick<NodeSpec, "machineConfig" | "schematic">,
 ): Promise<ObservedFacts> {
@@ -48,7 +53,15 @@ export async function readMachineFacts(
       ? await talos.addressesByLink(address, "maintenance")
       : undefined;
   const linkUses = await findLinkUses(config, facts.links);
-  return { ...facts, architecture, linkUses, addressesByLink };
+  // An installation does not wait for the Kubernetes API, whose repair it may be.
+  const loadBalancers = (await orUnknown(listLoadBalancerAddresses(api))) ?? [];
+  const mayUseCluster =
+    loadBalancers.length > 0 ||
+    nameServersIn(config).some((each) => findClusterSubnet(config, each));
+  const servers = mayUseCluster
+    ? { dhcp: await talos.dhcpServers(address, "maintenance"), loadBalancers }
+    : undefined;
+  return { ...facts, architecture, linkUses, addressesByLink, servers };
 }
 
 /**
@@ -74,7 +87,9 @@ export async function readEditedNetwork(
   const addresses = Object.values(addressesByLink).flat();
   const before = await findLinkUses(active, links);
   const linkUses = await findLinkUses(declared, await withoutLinksCreatedBy(active, links));
-  const dhcpServers = enablesDhcp(declared) ? undefined : await talos.dhcpServers(address);
+  const leased = await talos.dhcpServers(address);
+  const gateways = leased.length > 0 && !enablesDhcp(declared) ? await talos.gateways(address) : [];
+  const dhcpServers = [...leased, ...gateways];
   const present = { links, addresses, addressesByLink, dhcpServers };
   return { ...present, linkUses, active: { config: active, linkUses: before } };
 }
@@ -94,7 +109,7 @@ async function withoutLinksCreatedBy(config: string, links: readonly NetworkLink
   return links.filter((link) => !isCreated(link));
 }
 
-/** What a config does not say about a running node's name servers and time servers. */
+/** What a config does not say about a node's name servers and time servers. */
 export interface ObservedServers {
   readonly dhcp: readonly DhcpServer[];
   /** The addresses of the LoadBalancer Services. Empty while the Kubernetes API is down. */
@@ -117,8 +132,12 @@ export async function readEditedServers(
     (["nameservers", "staticHostNames", "time"] as const).some((name) => overlaps(path, name)),
   );
   if (!editsServers) return undefined;
+  const loadBalancers = await listLoadBalancerAddresses(api);
+  return { dhcp: await talos.dhcpServers(address), loadBalancers };
+}
+
+async function listLoadBalancerAddresses(api: KubernetesClient | undefined): Promise<string[]> {
   const services = api ? await listItems<Service>(api, "/api/v1/services") : [];
   const ingresses = services.flatMap(({ status }) => status?.loadBalancer?.ingress ?? []);
-  const loadBalancers = ingresses.flatMap(({ ip }) => ip ?? []);
-  return { dhcp: await talos.dhcpServers(address), loadBalancers };
+  return ingresses.flatMap(({ ip }) => ip ?? []);
 }

@@ -46,6 +46,8 @@ export async function tryProbes(
     if (["passed", "no-room", "no-partner"].includes(result.kind)) return false;
     if (result.type in failed) return false;
     if (["overdue", "unanswered"].includes(result.kind)) return true;
+    // This fails in every air-gapped cluster, and `nslookup` has already repeated its query.
+    if (result.type === "ExternalNamesResolve") return false;
     return !previous.map(reasonOf).includes(reasonOf(result));
   };
   for (const round of ["second", "last"]) {

@@ -1,4 +1,4 @@
-/** Finds edits after which a node cannot boot unless the cluster already runs. */
+/** Finds configs with which a node cannot boot unless the cluster already runs. */
 
 import type { DhcpServer } from "../../clients/talos/api.ts";
 import { findClusterSubnet } from "../../machine-config/cluster-subnets.ts";
@@ -6,11 +6,10 @@ import {
   configuresLegacyLink,
   enablesDhcp,
   endsDefaultDhcp,
+  nameServersIn,
 } from "../../machine-config/network.ts";
 import { needsDnsForTime } from "../../machine-config/next-boot.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
-import { readAll } from "../../machine-config/read.ts";
-import { valueAt } from "../../util/values.ts";
 import { type Finding, refusal } from "../model/finding.ts";
 import type { ObservedServers } from "../observe/machine-facts.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
@@ -21,9 +20,7 @@ function waitsForCluster(config: string, { dhcp, loadBalancers }: ObservedServer
   const documents = documentsIn(config);
   const fromDhcp = (kind: DhcpServer["kind"]) =>
     dhcp.filter((server) => server.kind === kind).map(({ address }) => address);
-  const declared = readAll(documents, "nameservers").map((each) =>
-    String(valueAt(each, "address") ?? each),
-  );
+  const declared = nameServersIn(config);
   const servers = declared.length > 0 ? declared : fromDhcp("name server");
   return (
     servers.length > 0 &&
@@ -40,7 +37,20 @@ export function findDnsDeadlock({ active, details }: ConfiguredNode, declared: s
   const servers = details?.servers;
   if (!servers || waitsForCluster(active, servers)) return [];
   const dhcp = isStatic(declared) && !isStatic(active) ? [] : servers.dhcp;
-  if (!waitsForCluster(declared, { ...servers, dhcp })) return [];
+  return refuseDeadlock(declared, { ...servers, dhcp });
+}
+
+/** Refuses to install a machine with that deadlock. A blank machine has the lease of its first boot. */
+export function findFirstDnsDeadlock(
+  config: string,
+  servers: ObservedServers | undefined,
+): Finding[] {
+  if (!servers) return [];
+  return refuseDeadlock(config, { ...servers, dhcp: isStatic(config) ? [] : servers.dhcp });
+}
+
+function refuseDeadlock(config: string, servers: ObservedServers): Finding[] {
+  if (!waitsForCluster(config, servers)) return [];
   return [
     refusal(
       { check: "dns-in-cluster", subject: "" },

@@ -106,10 +106,35 @@ describe.each(["198.51.100.9", "localhost"])("with a registry mirror at %s", (ho
     await expectHaltUntilUndone(sim, "cannot resolve registry.k8s.io, although the node can");
   });
 
-  test("external names need not resolve if they never did", async () => {
-    const { sim } = await withMirror();
-    sim.cluster.probePods.resolvesOutside = () => false;
-    expect(warningsOf(await converge(sim))).toEqual([]);
+  test("external names that never resolved cause no warning, and no pause", async () => {
+    const [online, airGapped] = [await withMirror(), await withMirror()];
+    airGapped.sim.cluster.probePods.resolvesOutside = () => false;
+    const run = await converge(airGapped.sim);
+    expect(warningsOf(run)).toEqual([]);
+    expect(run.seconds).toBeLessThan((await converge(online.sim)).seconds + 10);
+  });
+});
+
+describe("the port of NTS", () => {
+  const usesNts = { machine: { time: { servers: ["nts.example"] } } };
+
+  test.each([
+    [true, "succeeded"],
+    [false, "failed"],
+  ])("is open (%s) after an edit that leads to NTS, which has %s", async (isOpen, outcome) => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.isNtsOpen = isOpen;
+    sim.stack.patch(usesNts);
+    const run = await sim.up();
+    expect(run.outcome).toBe(outcome);
+    if (!isOpen) expectFailed(run, ["rolled-back", "the TCP port 4460"]);
+  });
+
+  test("causes only a warning if it was never open", async () => {
+    const sim = await smallCluster({ patches: [usesNts] });
+    sim.cluster.probePods.isNtsOpen = false;
+    sim.stack.patch("kubelet");
+    expect(warningsOf(await converge(sim)).join()).toContain("time-server");
   });
 });
 

@@ -129,8 +129,19 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   /** The model's DHCP server hands out only addresses. */
-  dhcpServers(address: string) {
-    return this.query("dhcpServers", address, (): DhcpServer[] => []);
+  dhcpServers(address: string, state: "configured" | "maintenance" = "configured") {
+    return this.#queryIn(state, "dhcpServers", address, (): DhcpServer[] => []);
+  }
+
+  gateways(address: string) {
+    return this.query("gateways", address, (): DhcpServer[] => []);
+  }
+
+  /** A time server whose name begins with `nts.` is asked by NTS. */
+  ntsServers(address: string) {
+    return this.query("ntsServers", address, ({ active }): string[] =>
+      (active?.machine.time?.servers ?? []).filter((name: string) => name.startsWith("nts.")),
+    );
   }
 
   timeServerError(address: string) {

@@ -40,7 +40,7 @@ const previewOf = async (...args: Parameters<typeof withEdit>) =>
 const both = "loses the name server 192.0.2.1 and the time server 192.0.2.2";
 
 test.each([
-  ["a bond", [bond], "Declare the servers in a ResolverConfig and a TimeSyncConfig."],
+  ["a bond", [bond], "Declare the name servers in a ResolverConfig and the time servers in"],
   ["a legacy static address", [staticLegacy], both],
   ["a bond with time servers", [bond, time], /loses the name server 192.0.2.1(?! and)/],
 ])("%s is refused, with the servers that are lost", async (_, patches, text) => {
@@ -50,8 +50,8 @@ test.each([
 
 test("the loss of the name servers is refused, until that is accepted", async () => {
   const sim = await withEdit([staticLegacy]);
-  expectRefused(await sim.up(), "dhcp-name-servers", "check/dhcp-name-servers");
-  await converge(sim, { allow: ["check/dhcp-name-servers"] });
+  expectRefused(await sim.up(), "dhcp-lease", "check/dhcp-lease");
+  await converge(sim, { allow: ["check/dhcp-lease"] });
 });
 
 test("the loss of only the time server causes a warning", async () => {
@@ -89,4 +89,41 @@ test("the edit is planned without a warning if the lease has no servers", async 
   const text = await previewOf([bond], () => []);
   expect(text).toContain("BondConfig");
   expect(text).not.toContain("ends DHCP");
+});
+
+async function refusalsOf(patches: object[], servers: DhcpServer[], gateways?: DhcpServer[]) {
+  const sim = await withEdit(patches, () => servers);
+  if (gateways) rewriteTalos("gateways", () => gateways);
+  return (await sim.preview()).prevented.refusals.map(({ check }) => check);
+}
+
+const refused = ["dhcp-lease"];
+
+test.each([
+  [[], refused],
+  [[{ destination: "198.51.100.0/24", gateway: "192.0.2.1" }], refused],
+  [[{ gateway: "192.0.2.1" }], []],
+  [[{ destination: "0.0.0.0/0", gateway: "192.0.2.1" }], []],
+])("in place of DHCP's gateway, the routes %j get the refusals %j", async (routes, expected) => {
+  const gateway: DhcpServer = { kind: "gateway", address: "192.0.2.1", link: "eth0" };
+  expect(await refusalsOf([{ ...bond, routes }, resolver], lease, [gateway])).toEqual(expected);
+});
+
+test.each([
+  [{}, true],
+  [{ searchDomains: { domains: ["lan"] } }, false],
+])("in place of DHCP's search domain, %j passes, with a warning: %s", async (fields, warns) => {
+  const domain: DhcpServer = { kind: "search domain", address: "lan", link: "eth0" };
+  const text = await previewOf([bond, { ...resolver, ...fields }], () => [domain]);
+  expect(text).toContain("BondConfig");
+  expect(text.includes("loses the search domain lan")).toBe(warns);
+});
+
+test.each([
+  ["192.0.2.1", []],
+  ["198.51.100.1", refused],
+])("a second lease with the name server %s leads to the refusals %j", async (address, expected) => {
+  const second: DhcpServer = { kind: "name server", address, link: "eth1" };
+  const patches = [bond, document("DHCPv4Config", { name: "eth1" })];
+  expect(await refusalsOf(patches, [...lease, second])).toEqual(expected);
 });

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { DhcpServer } from "../../../lib/clients/talos/api.ts";
+import { Simulation } from "../simulation.ts";
 import { converge, expectStopped, rewriteTalos, smallCluster } from "../support/helpers.ts";
 
 const [service, piHole, router] = ["10.96.0.10", "192.0.2.200", "192.0.2.1"];
@@ -63,4 +64,22 @@ test("one override accepts the risk for all nodes", async () => {
   sim.stack.patch(dns(piHole));
   expectStopped(await sim.up(), { check: "dns-in-cluster" });
   await converge(sim, { allow: ["check/dns-in-cluster"] });
+});
+
+test.each<[string, object[], DhcpServer[], string[]]>([
+  ["a declared name server in the cluster", [dns(piHole)], [], ["dns-in-cluster"]],
+  ["such a name server from DHCP", [], [leasedDns], ["dns-in-cluster"]],
+  ["a time server's address from DHCP too", [], [leasedDns, leasedTime], []],
+  ["a name server outside the cluster", [dns(router)], [leasedDns], []],
+])("a new node with %s", async (_, patches, lease, expected) => {
+  const sim = await withEdit([], [], lease);
+  sim.addNode("w2");
+  for (const patch of patches) sim.stack.patch(patch, "w2");
+  expect((await sim.preview()).prevented.refusals.map(({ check }) => check)).toEqual(expected);
+});
+
+test("a new cluster with a name server in its Service subnet is refused", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1 });
+  sim.stack.patch(resolver);
+  expectStopped(await sim.up(), { check: "dns-in-cluster" });
 });

@@ -442,7 +442,7 @@ test("the servers from DHCP are told from those of other sources", async () => {
     resources("resolverspecs", {
       "default/resolvers": { dnsServers: ["1.1.1.1"] },
       "dhcp4/eth0/resolvers": { dnsServers: [], nameServers: [{ addr: "192.0.2.1" }] },
-      "dhcp6/bond0.20/resolvers": { dnsServers: ["2001:db8::1"] },
+      "dhcp6/bond0.20/resolvers": { dnsServers: ["2001:db8::1"], searchDomains: ["lan"] },
     }),
     resources("timeserverspecs", {
       "configuration/timeservers": { timeServers: ["time.example.com"] },
@@ -452,8 +452,33 @@ test("the servers from DHCP are told from those of other sources", async () => {
   expect(await talos.dhcpServers(c1)).toEqual([
     { kind: "name server", address: "192.0.2.1", link: "eth0" },
     { kind: "name server", address: "2001:db8::1", link: "bond0.20" },
+    { kind: "search domain", address: "lan", link: "bond0.20" },
     { kind: "time server", address: "192.0.2.2", link: "eth0" },
   ]);
+});
+
+test("only the IPv4 default routes of the main table have gateways", async () => {
+  const route = { dst: "", gateway: "192.0.2.1", table: "main", outLinkName: "eth0" };
+  serve(
+    resources("routes", {
+      default: route,
+      subnet: { ...route, dst: "198.51.100.0/24" },
+      v6: { ...route, gateway: "fe80::1" },
+      other: { ...route, table: "180" },
+    }),
+  );
+  expect(await talos.gateways(c1)).toEqual([
+    { kind: "gateway", address: "192.0.2.1", link: "eth0" },
+  ]);
+});
+
+test.each([
+  [true, ["time.example"]],
+  [false, []],
+  [undefined, []],
+])("with useNTS %s, the NTS servers are %j", async (useNTS, expected) => {
+  serve(resources("timeservers", { timeservers: { timeServers: ["time.example"], useNTS } }));
+  expect(await talos.ntsServers(c1)).toEqual(expected);
 });
 
 test("a list that Go has written as null is empty", async () => {
