@@ -5,6 +5,7 @@ import type { DhcpServer } from "../../../lib/clients/talos/api.ts";
 import { noAnswer } from "../model/process.ts";
 import {
   converge,
+  expectFailed,
   expectRefused,
   previewText,
   rewriteTalos,
@@ -126,4 +127,19 @@ test.each([
   const second: DhcpServer = { kind: "name server", address, link: "eth1" };
   const patches = [bond, document("DHCPv4Config", { name: "eth1" })];
   expect(await refusalsOf(patches, [...lease, second])).toEqual(expected);
+});
+
+test("an edit that has turned DHCP on can be undone after a halt", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch(staticLegacy, "w1");
+  await converge(sim);
+  const usesDhcp = () => /dhcp"?: ?true/.test(sim.machine("w1").active?.text ?? "");
+  rewriteTalos("dhcpServers", () => (usesDhcp() ? lease : []));
+  const service = { name: "gateway", ip: "192.0.2.200", hasReadyPod: () => true };
+  sim.cluster.loadBalancers.push({ ...service, answers: () => !usesDhcp() });
+  const node = sim.stack.nodes.find(({ hostname }) => hostname === "w1") ?? expect.unreachable();
+  node.patches = [legacyLink({ interface: "eth0", dhcp: true })];
+  expectFailed(await sim.up(), ["halted"]);
+  node.patches = [staticLegacy];
+  await converge(sim);
 });
