@@ -45,3 +45,12 @@ test("a halt outlasts a request to delete its ConfigMap, which takes effect at t
   await converge(sim);
   expect(sim.cluster.baseline).toBeUndefined();
 });
+
+test("a stop at the failed copies of a paused node offers its reinstall", async () => {
+  const sim = await smallCluster({ workers: 3, storage: "ceph" });
+  sim.wipe("w3");
+  sim.wait(600);
+  Object.assign(sim.stack.node("w3"), { paused: true, generation: 2 });
+  sim.stack.talosVersion = "v1.14.2";
+  expectFailed(await sim.up(), ["preflight", { advice: { action: "unpause", hostnames: ["w3"] } }]);
+});
