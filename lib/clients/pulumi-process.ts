@@ -85,7 +85,8 @@ export function parsePulumiOptions(args: readonly string[]) {
   };
 }
 
-const isOn = (value: unknown): boolean => /^(true|1)$/i.test(String(value));
+/** Pulumi reads an option with `strconv.ParseBool` of Go. */
+const isOn = (value: unknown): boolean => /^(true|t|1)$/i.test(String(value));
 
 /**
  * Refuses `--continue-on-error`. Pulumi 3.279.0 can crash with it during a halt, which leaves the

@@ -40,6 +40,7 @@ test.each([
 
 test.each([
   ["up --continue-on-error --yes", undefined, true],
+  ["up --continue-on-error=t", undefined, true],
   ["up", "true", true],
   ["up --continue-on-error=false", "true", false],
   ["up", undefined, false],
