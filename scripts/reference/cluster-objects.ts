@@ -5,25 +5,20 @@
 export const clusterObjects: Record<string, Record<string, string>> = {
   "ConfigMaps and the Lease, in `kube-system`": {
     "phoebe-node-<UID>":
-      "phoebe's record of a node. `<UID>` is the UID of the Node object, and Kubernetes deletes " +
-      "the record together with that Node",
+      "The record of the Node with that UID. Kubernetes deletes it together with the Node",
     "phoebe-baseline":
-      "What was healthy when the current rollout began, which probes worked, and which nodes " +
-      "and Helm releases the rollout has changed. phoebe deletes it when the rollout has finished",
+      "What worked when the current rollout began, and what the rollout has changed since",
     "phoebe-crds-<release>":
       "In the namespace of a release with `lifecycle: crds`: the list of its CRDs",
-    phoebe: "The Lease that keeps two runs from changing nodes at the same time",
+    phoebe: "The Lease that keeps two runs from changing nodes or Helm releases at once",
   },
   Labels: {
     "phoebe.node-restriction.kubernetes.io/*":
-      "Labels of a Node that a kubelet cannot write. They show that phoebe has cordoned the node, " +
-      "and which taints and restricted labels phoebe has set on a worker. phoebe only removes " +
-      "what it has marked in this way",
+      "Mark the cordon, taints and restricted labels that phoebe has set on a Node. It removes " +
+      "no others",
     "phoebe.dev/unfinished-rollout":
-      "Not a label, but the finalizer of `phoebe-baseline`. A request to delete that ConfigMap " +
-      "waits until the rollout has finished, so that no cleanup tool can end a halt",
-    "phoebe.dev/node-record":
-      "The label of all records: `kubectl -n kube-system get configmaps -l phoebe.dev/node-record`",
+      "Not a label, but the finalizer that keeps `phoebe-baseline` until the rollout has finished",
+    "phoebe.dev/node-record": "The label of the nodes' records",
   },
 };
 

@@ -72,9 +72,9 @@ const pages: Record<string, string[]> = {
   checks: documentChecks(),
   "cluster-objects": [
     "# Objects in the cluster",
-    "phoebe keeps the progress of a rollout in the cluster, so that any run can continue it. No pod " +
-      "uses these ConfigMaps, so exclude them from tools that delete unused objects. If they are deleted, " +
-      "phoebe forgets that a rollout has halted or that a node has failed, and the next run continues.",
+    "phoebe keeps a rollout's progress in the cluster, so that any run can continue it. Exclude " +
+      "the nodes' records from tools that delete unused objects, or phoebe forgets that a node " +
+      "has failed.",
     ...documentSections(clusterObjects),
   ],
 };

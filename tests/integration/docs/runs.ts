@@ -1,5 +1,5 @@
 /** The runs whose output the documentation quotes. Those of a cluster use the simulation. */
-import { globSync, readFileSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
@@ -89,7 +89,7 @@ async function init(): Promise<string> {
   return `${formatNewStack(stack)}\n\n${formatInitSteps(["pulumi up"])}`;
 }
 
-async function runImport() {
+async function runImport(): Promise<string> {
   const configs = await talhelperConfigs("flannel");
   const files = configs.map(({ source, text }) => [`clusterconfig/${source}`, text]);
   const { root, run } = cliProject(
@@ -103,16 +103,8 @@ async function runImport() {
   const args = ["clusterconfig/", "--address", "spade=10.26.0.2"];
   const { stdout, stderr, exitCode } = await run("import", ...args);
   expect(exitCode, stderr).toBe(0);
-
-  // The comment that names the stack file's schema has a path that differs between computers.
-  const show = (file: string) =>
-    `# ${file}\n${readFileSync(join(root, file), "utf8").replace(/^# yaml-language.*\n/, "")}`;
-  const patches = globSync("stacks/shed/patches/**/*.yaml", { cwd: root }).sort();
-  return { stdout, files: ["Pulumi.shed.yaml", ...patches].map(show).join("\n") };
+  return stdout;
 }
-
-let imported: ReturnType<typeof runImport> | undefined;
-const importOnce = () => (imported ??= runImport());
 
 const swappiness = {
   apiVersion: "v1alpha1",
@@ -155,8 +147,7 @@ export const runs: Record<string, () => Promise<string>> = {
   "health check": () => Simulation.running(setup).then(healthCheck),
   "static address": () => Simulation.running(setup).then(staticAddress),
   init,
-  import: async () => (await importOnce()).stdout,
-  "imported files": async () => (await importOnce()).files,
+  import: runImport,
   "changed releases": changedReleases,
   "invalid patch": validateTypo,
   adoption: () => previewText(Simulation.unmanaged(setup)),
