@@ -67,10 +67,22 @@ export function findLostVolumeKeys(node: NodeSpec, { active, details }: Configur
     const { status } =
       details?.volumes?.active.placements.find(({ volume }) => volume.id === id) ?? {};
     const common = commonStateKeys(active, node.machineConfig);
-    if (common.length === keys.length || common.some((key) => isEnrolled(key, status))) return [];
-    return kept.some((key) => isEnrolled(key, status)) ? refuseKmsAddress() : refuseUnenrolled();
+    if (common.length < keys.length && !common.some((key) => isEnrolled(key, status)))
+      return kept.some((key) => isEnrolled(key, status)) ? refuseKmsAddress() : refuseUnenrolled();
+    const addsKey = declaredKeys.get(id)?.some((key) => !kept.includes(key));
+    return addsKey && kept.length < keys.length ? refuseReplacement() : [];
   });
 }
+
+/** An edit that drops a key is staged (machine-config/impact.ts), so its boot enrolls no new key. */
+const refuseReplacement = () =>
+  refusal(
+    "volume-keys",
+    "the volume STATE would lose one key and gain another, and Talos would not enroll the new key",
+    edit(
+      `Add the new key in a free slot, and remove the old key in a later run. See ${runbook.diskKeys}.`,
+    ),
+  );
 
 /** Whether a key was in the volume's header after the last boot. True if Talos does not say. */
 function isEnrolled(key: unknown, status: VolumeStatus | undefined): boolean {

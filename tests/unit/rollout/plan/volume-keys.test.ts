@@ -48,6 +48,13 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
     expect(findIneffectiveSettings(config(nodeId), status)).toEqual([]);
   });
 
+  test("replacing one of two keys in one run is refused, because no boot would enroll it", () => {
+    const passphrase = "{ slot: 2, static: { passphrase: a } }";
+    expect(refusalsOf(config(`${nodeId}, ${tpm}`), config(`${tpm}, ${passphrase}`))).toMatchObject([
+      { severity: "refusal", message: expect.stringContaining("would not enroll the new key") },
+    ]);
+  });
+
   test("a key can be rotated in two runs", () => {
     expect(refusalsOf(config(nodeId), config(`${nodeId}, ${tpm}`))).toEqual([]);
     expect(refusalsOf(config(`${nodeId}, ${tpm}`), config(tpm))).toEqual([]);
