@@ -50,7 +50,7 @@ import {
   sections,
 } from "./comment.ts";
 import { currentRepository, postComment, runUrl } from "./github.ts";
-import { formatReleaseDiff } from "./release-diff.ts";
+import { formatManifestDiff, formatReleaseDiff } from "./release-diff.ts";
 import { registerSecureSettings, runAndShow } from "./run.ts";
 
 /**
@@ -155,14 +155,15 @@ async function recordReleases(resultsFolder: string, base: string): Promise<void
   };
   const { compareReleases } = await import("./compare-releases.ts");
   try {
-    const diffs = await compareReleases(base);
-    if (diffs.length === 0) return rmSync(join(resultsFolder, "releases.txt.status"));
+    const { diffs, manifests } = await compareReleases(base);
+    const texts = [...diffs.map(formatReleaseDiff), ...manifests.map(formatManifestDiff)];
+    if (texts.length === 0) return rmSync(join(resultsFolder, "releases.txt.status"));
     const json = JSON.stringify(diffs, (_, each) =>
       typeof each === "string" ? filterText(each) : each,
     );
     writeFileSync(join(resultsFolder, releaseDiffFile), json);
     const status = diffs.every(({ objects }) => objects) ? "passed" : "unchecked";
-    record(diffs.map(formatReleaseDiff).join("\n\n"), status);
+    record(texts.join("\n\n"), status);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     record(`The releases were not compared.\n${error.message}`, "unchecked");

@@ -1,11 +1,11 @@
-/** Compares the declared releases with those of another commit, without a cluster or secrets. */
+/** Compares the declared apps with those of another commit, without a cluster or secrets. */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { archiveNameOf } from "../../lib/config/apps/charts.ts";
 import { readPlainYaml } from "../../lib/config/apps/files.ts";
 import { readApps } from "../../lib/config/apps/read.ts";
-import { identityOf, type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
+import { type Apps, identityOf, type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
 import { parseCluster } from "../../lib/config/cluster.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-settings.ts";
@@ -18,7 +18,7 @@ import { readExternalFile } from "../../lib/util/reader.ts";
 import { withCheckout } from "../render-diff.ts";
 import { namedOrAllStacks } from "../select-stack.ts";
 import { readStackOffline } from "../stack.ts";
-import type { ReleaseDiff } from "./release-diff.ts";
+import type { ManifestDiff, ReleaseDiff } from "./release-diff.ts";
 
 /** The commit that the working tree is compared with. */
 interface Base {
@@ -28,19 +28,33 @@ interface Base {
   readonly isUnchanged: (path: string) => boolean;
 }
 
-/** Returns the releases of all stacks that differ from a commit. No other release is rendered. */
-export function compareReleases(commit: string): Promise<ReleaseDiff[]> {
+/** Returns the releases and manifests that differ from a commit. No other release is rendered. */
+export function compareReleases(
+  commit: string,
+): Promise<{ diffs: ReleaseDiff[]; manifests: ManifestDiff[] }> {
   return withCheckout(commit, async (root, _folder, signal) => {
     const base = { root, isUnchanged: unchangedSince(projectRoot, commit) };
     const diffs: ReleaseDiff[] = [];
-    for (const ref of namedOrAllStacks(undefined)) diffs.push(...(await compareStack(ref, base)));
+    const manifests: ManifestDiff[] = [];
+    for (const ref of namedOrAllStacks(undefined)) {
+      const [before, after] = [readAppsOf(root, ref), readAppsOf(projectRoot, ref)];
+      diffs.push(...(await compareStack(ref, base, releasesIn(before), releasesIn(after))));
+      const objects = compareObjects(manifestsIn(before), manifestsIn(after), "default").map(
+        ({ type, object }) => ({ type, name: describeObject(object, "default") }),
+      );
+      if (objects.length > 0) manifests.push({ stack: ref.name, objects });
+    }
     signal.throwIfAborted();
-    return diffs;
+    return { diffs, manifests };
   });
 }
 
-async function compareStack(ref: StackRef, base: Base): Promise<ReleaseDiff[]> {
-  const [old, next] = [readReleases(base.root, ref), readReleases(projectRoot, ref)];
+async function compareStack(
+  ref: StackRef,
+  base: Base,
+  old: ReadonlyMap<string, Release>,
+  next: ReadonlyMap<string, Release>,
+): Promise<ReleaseDiff[]> {
   const [oldMirror, mirror] = [base.root, projectRoot].map(
     (root) => readCluster(root, ref)?.chartMirror,
   );
@@ -81,11 +95,17 @@ async function compareStack(ref: StackRef, base: Base): Promise<ReleaseDiff[]> {
 const readCluster = (root: string, { file }: StackRef) =>
   existsSync(join(root, file)) ? parseCluster(readSettingsOffline(file, root).settings) : undefined;
 
-function readReleases(root: string, ref: StackRef): Map<string, Release> {
-  const apps = readCluster(root, ref)?.apps;
-  if (!apps) return new Map();
-  return new Map(readApps(root, apps).releases.map((release) => [releaseKeyOf(release), release]));
+function readAppsOf(root: string, ref: StackRef): Apps | undefined {
+  const folders = readCluster(root, ref)?.apps;
+  return folders ? readApps(root, folders) : undefined;
 }
+
+const releasesIn = (apps: Apps | undefined): Map<string, Release> =>
+  new Map(apps?.releases.map((release) => [releaseKeyOf(release), release]));
+
+/** Lists the objects of the plain manifests, except those that are read from Flux's files. */
+const manifestsIn = (apps: Apps | undefined) =>
+  apps?.manifests.flatMap(({ createOnly, objects }) => (createOnly ? [] : objects)) ?? [];
 
 /** Whether an archive in a committed `chartMirror` is new, or differs from the other commit's. */
 function hasOtherArchive(base: Base, archive: string): boolean {
@@ -121,16 +141,20 @@ async function listChanges(
   const { namespace } = after;
   const again = (before && (await renderAlone(projectRoot, stack, after))) ?? next;
   const generated = compareObjects(next, again, namespace).map(({ object }) => identityOf(object));
-  return compareObjects(old, next, namespace).map(({ type, object }) => ({
-    type: type !== "creates" && generated.includes(identityOf(object)) ? "generated" : type,
-    name: describeObject(object, namespace),
-  }));
+  // Helm deletes nothing when a chart drops a hook.
+  return compareObjects(old, next, namespace)
+    .filter(({ type, object }) => type !== "deletes" || !hookOf(object))
+    .map(({ type, object }) => ({
+      type: type !== "creates" && generated.includes(identityOf(object)) ? "generated" : type,
+      name: `${hookOf(object) ? "the hook " : ""}${describeObject(object, namespace)}`,
+    }));
 }
 
-/** Returns a release's objects without its hooks, or undefined if it cannot be rendered. */
+/** Returns a release's objects and hooks, or undefined if it cannot be rendered. */
 async function renderAlone(root: string, stack: Stack, release: Release) {
   const alone = { ...stack, releases: [release] };
   const sources = await renderSources(alone, await fetchAll(root, alone));
   const source = sources.find(({ type }) => type === "release");
-  return source?.state === "known" ? source.objects.filter((each) => !hookOf(each)) : undefined;
+  if (source?.state !== "known") return undefined;
+  return [...source.objects.filter((each) => !hookOf(each)), ...(source.hooks ?? [])];
 }

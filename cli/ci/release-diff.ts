@@ -23,6 +23,21 @@ export interface ReleaseDiff extends Summary {
   readonly objects?: readonly { type: ObjectChange["type"] | "generated"; name: string }[];
 }
 
+/** The objects in a stack's plain manifests that differ between two commits. */
+export interface ManifestDiff {
+  readonly stack: string;
+  readonly objects: readonly { type: ObjectChange["type"]; name: string }[];
+}
+
+/** The verbs describe the files, because phoebe deletes no object, and creates some only once. */
+const manifestVerbs = { creates: "adds", changes: "edits", restarts: "edits", deletes: "drops" };
+
+export const formatManifestDiff = ({ stack, objects }: ManifestDiff): string =>
+  [
+    `${stack}: manifests`,
+    ...objects.map(({ type, name }) => `${manifestVerbs[type]} ${name}`),
+  ].join("\n  ");
+
 const effects = {
   managed: [],
   bootstrap: ["If the release is already installed, this edit only applies to a rebuild."],

@@ -23,6 +23,8 @@ type Content =
       readonly objects: readonly KubernetesObject[];
       /** The CRDs among them that are created before the others. */
       readonly ownCrds: readonly KubernetesObject[];
+      /** The hooks that a chart runs at an installation or an upgrade. */
+      readonly hooks?: readonly KubernetesObject[];
     }
   | { readonly state: "unknown" | "broken"; readonly reason: string };
 
@@ -156,10 +158,14 @@ function contentOf(
     const hook = hookOf(object);
     return !hook || (hook.includes("install") && !options?.skipHooks);
   });
-  return known(
+  const content = known(
     installed.map(({ object }) => withNamespace(object, namespace)),
     installed.filter(({ isTemplate }) => !isTemplate).map(({ object }) => object),
   );
+  const hooks = rendered
+    .map(({ object }) => object)
+    .filter((object) => /install|upgrade/.test(hookOf(object) ?? ""));
+  return { ...content, hooks };
 }
 
 /** Returns the events at which Helm creates an object, if it is a hook. */

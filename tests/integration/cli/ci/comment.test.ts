@@ -1,6 +1,6 @@
 /** The verdict and the diff of the pull request comment. A guide quotes `comment.md`. */
 
-import { readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -177,6 +177,26 @@ test.each([
 
   await run("ci", "check", "out", "--base", "HEAD");
   expect((await run("ci", "comment", "out")).stdout).toContain("creates ServiceAccount backdoor");
+});
+
+test("the comment lists a new upgrade hook and a new manifest, without their contents", async () => {
+  const { root, run } = await commitMirror();
+  const annotations = { "helm.sh/hook": "pre-upgrade" };
+  const hook = {
+    ...object("v1", "ConfigMap", "migrate"),
+    metadata: { name: "migrate", annotations },
+  };
+  packChart(root, "cilium", "1.20.1", { templates: manifest(cniPlugin("agent"), hook) });
+  const folder = join(root, "apps/kube-system/cilium/after");
+  mkdirSync(folder);
+  const settings = { ...object("v1", "ConfigMap", "settings"), data: { a: "hunter2" } };
+  writeFileSync(join(folder, "settings.yaml"), manifest(settings));
+
+  await run("ci", "check", "out", "--base", "HEAD");
+  const { stdout } = await run("ci", "comment", "out");
+  expect(stdout).toContain("creates the hook ConfigMap migrate");
+  expect(stdout).toMatch(/home: manifests\n {2}adds ConfigMap \S*settings/);
+  expect(stdout).not.toContain("hunter2");
 });
 
 test("an archive that is forced into an ignored mirror is not compared with itself", async () => {
