@@ -112,7 +112,7 @@ export type DataCopy =
   { readonly pod: Pod } | { readonly nodeName: string | undefined; readonly works: boolean };
 
 /** Copies that stand in for each other, such as the replicas of a volume. */
-export interface CopyGroup {
+interface CopyGroup {
   /** Identifies the group in a message, such as `the replicas of media/library`. */
   readonly name: string;
   readonly copies: readonly DataCopy[];
