@@ -25,7 +25,9 @@ async function timesOfFirstPod(podStartSeconds: number) {
 
 test("a test pod is first read within a quarter of a second", async () => {
   const [first] = await timesOfFirstPod(0.1);
-  expect(first).toBeLessThan(0.25);
+  // The simulation adds a random delay of up to this length to each request.
+  const maxRequestSeconds = 0.2;
+  expect(first).toBeLessThan(0.25 + maxRequestSeconds);
 });
 
 test("a slow test pod is read about once a second", async () => {
