@@ -4,6 +4,7 @@
  */
 
 import type { Finding } from "../../../lib/rollout/model/finding.ts";
+import { runbook } from "../../../lib/rollout/stop/catalog.ts";
 import { isBypass, orderRemedies, type Remedy, repair } from "../../../lib/rollout/stop/remedy.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -167,9 +168,19 @@ function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
   // The stack may be correct already, and not have reached every node: an operation applies no
   // config, and a run may have stopped after its first repair.
   const isUnapplied =
-    sim.cluster.machines.some(runsBadConfig) && (isOperation(run) || run.changes.length > 0);
+    sim.cluster.machines.some(runsBadConfig) &&
+    (isOperation(run) || run.changes.length > 0) &&
+    !needsMoreThanRerun(sim, run);
   return (hasBadEdit(sim) || isUnapplied) && wayToEdit(sim, run, () => revertBadEdits(sim));
 }
+
+/**
+ * Whether a stop shows that running the same files again is no fix: it asks for an earlier patch
+ * version, or has rolled them back on a node that an unfinished restore has yet to reboot.
+ */
+const needsMoreThanRerun = ({ user }: Simulation, { remedies, stops }: RunResult): boolean =>
+  remedies.some(({ action }) => action === "earlier-patch") ||
+  (user.unfinishedWipe === "restore" && stops.some(({ code }) => code === "rollback-failed"));
 
 /** Whether the user gives up on these paused nodes, and removes one instead. */
 const isBeyondRepair = (
@@ -395,9 +406,15 @@ function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
     : run.plan?.prevented.blocked.flatMap(({ remedies }) => remedies);
   return (
     chooseAmong(sim, run, orderRemedies(ofBlocked ?? []), excluded) ??
-    chooseAmong(sim, run, run.remedies, excluded)
+    chooseAmong(sim, run, run.remedies, excluded) ??
+    chooseAmong(sim, run, run.remedies.filter(pointsToVolumeGuide).map(asRepair), excluded)
   );
 }
+
+/** The user's repair by hand includes what that guide says. */
+const pointsToVolumeGuide = (remedy: Remedy): boolean =>
+  remedy.action === "edit" && remedy.instruction.includes(runbook.failedVolume);
+const asRepair = (): Remedy => repair("");
 
 function chooseAmong(
   sim: Simulation,
