@@ -11,7 +11,7 @@ function earlierVersionsIn(text: string): string[] {
   return [...full, ...short.map((minor) => `${minor}.0`)].filter((each) => earlier.includes(each));
 }
 
-test("an earlier version is told from other numbers", () => {
+test("an earlier version is distinguished from other numbers", () => {
   expect(earlierVersionsIn("As in 0.3.0. Version\n0.1 did.")).toEqual(["0.3.0", "0.1.0"]);
   expect(earlierVersionsIn("0.3 s, v0.3.0, 10.0.3.0/24, version 0.8.1")).toEqual([]);
 });

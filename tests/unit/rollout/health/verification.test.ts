@@ -124,7 +124,7 @@ test.each([
   ["k8s.ControlPlaneStaticPodController", fails],
   ["k8s.ManifestApplyController", passes],
   ["hardware.SystemInfoController", passes],
-])("if %s fails for good, a new node %s, but not if it may recover", (controller, expected) => {
+])("if %s cannot recover, a new node %s, but not if it may recover", (controller, expected) => {
   const fault = nodeFault("n1", "ControllerHealthy", controller, "KeepsFailing");
   expect(verify([{ ...fault, isPermanent: true }], { before: newNodeHealth })).toBe(expected);
   expect(verify([fault], { before: newNodeHealth })).toBe(passes);
