@@ -1,4 +1,3 @@
-import { randomUUID } from "node:crypto";
 import * as pulumi from "@pulumi/pulumi";
 import type { Credentials } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
@@ -18,7 +17,6 @@ export class Rollout {
   readonly planned: PlannedStack;
   /** The credentials for the Talos API. */
   readonly credentials: pulumi.Input<Credentials>;
-  readonly #runId = randomUUID();
   /** Listing the steps again for each of them would take cubic time in the number of nodes. */
   readonly #plannedSteps: readonly (PlannedStep | AppStep)[];
   readonly #resources = new Map<string, PromiseWithResolvers<readonly pulumi.Resource[]>>();
@@ -57,7 +55,8 @@ export class Rollout {
   }
 
   #steps(changedReleases?: readonly string[]) {
-    return stepsOf(this.planned.declared, this.planned.plan, this.#runId, changedReleases);
+    const { declared, plan, stack } = this.planned;
+    return stepsOf(declared, plan, stack.runId, changedReleases);
   }
 }
 

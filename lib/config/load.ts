@@ -1,5 +1,6 @@
 /** Loads a stack in two stages: `readStack` works offline, and `openStack` adds the secrets. */
 
+import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import pMap from "p-map";
@@ -86,6 +87,8 @@ export interface OpenedStack extends Stack {
   repository?: RepositoryTexts;
   /** The secrets in the machine configs, for the output filters of other processes. */
   secretValues: readonly string[];
+  /** Identifies the run that has opened the stack. Its steps get this ID in their approvals. */
+  runId: string;
 }
 
 const noAppsWarning: Problem = {
@@ -268,6 +271,7 @@ export async function openStack(
     secretValues: [...new Set(secrets)].filter(containsSecret),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
+    runId: randomUUID(),
   };
 }
 

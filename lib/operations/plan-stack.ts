@@ -53,7 +53,7 @@ export function connectStack(stack: OpenedStack, options: Options = {}): RealCon
 export function connectToObserve(stack: OpenedStack, options: Options = {}): RealContext {
   const talos = talosCredentials(stack.bundle);
   const kubernetes = kubernetesCredentials(stack.bundle);
-  return connect(settingsOf(stack), { ...options, talos, kubernetes });
+  return { ...connect(settingsOf(stack), { ...options, talos, kubernetes }), runId: stack.runId };
 }
 
 /**

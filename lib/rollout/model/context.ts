@@ -117,6 +117,8 @@ export interface ReadContext {
 export interface Context extends ReadContext {
   readonly talos: TalosClient;
   readonly thisProcess: ProcessIdentity;
+  /** Shared by the Pulumi program and the steps of one run. Without it, the process is a run. */
+  readonly runId?: string;
   /** Renders a minimal config that lets an older, already installed Talos boot for its upgrade. */
   renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
 }

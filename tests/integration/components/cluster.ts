@@ -1,5 +1,6 @@
 /** Registers a cluster with Pulumi's mocks, from a made-up stack and observation. */
 
+import { randomUUID } from "node:crypto";
 import * as pulumi from "@pulumi/pulumi";
 import { expect } from "vitest";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
@@ -98,6 +99,7 @@ export async function setUpStack(): Promise<OpenedStack> {
     secretValues: [plantedSecret, ...privateValuesOf(bundle)],
     bundle,
     warnings: [],
+    runId: randomUUID(),
   };
 }
 
@@ -130,7 +132,8 @@ export const withOrder = (given: Plan, releaseOrder = given.work.releaseOrder): 
 });
 
 /** Runs the program until the engine knows all resources. */
-export async function registerCluster(stack: OpenedStack, run: Run): Promise<void> {
+export async function registerCluster(opened: OpenedStack, run: Run): Promise<void> {
+  const stack = { ...opened, runId: randomUUID() };
   const { observed = observe(stack), flux, order, use } = run;
   const { apps = { releases: new Map(), warnings: [], refusals: [] } } = run;
   registrations.clear();

@@ -89,3 +89,40 @@ test("while the only worker's kubelet is dead, the worker goes back before a rel
   declareChart(sim, "dns", "original");
   await converge(sim);
 });
+
+describe("the lease of a release", () => {
+  async function withEdit(): Promise<Simulation> {
+    const sim = await smallCluster();
+    addReleases(sim);
+    declareChart(sim, "cilium", "harmless");
+    return sim;
+  }
+  const waitsIn = (sim: Simulation) => sim.history().includes("waiting for the lease");
+
+  test("has the same batch before Helm and in the release's step", async () => {
+    const sim = await withEdit();
+    const batches = new Set<string>();
+    sim.onEveryCall(() => {
+      const { holders = [], object } = sim.cluster.lease ?? {};
+      if (holders.length > 0) batches.add(object.metadata.annotations["phoebe.dev/batch"]);
+    });
+    expect((await sim.up()).steps).toContain("apps/cilium-ready");
+    expect([...batches]).toEqual([expect.stringMatching(/^run-/)]);
+  });
+
+  test("is not shared by two runs of one operator", async () => {
+    const sim = await withEdit();
+    const runs = [sim.startConcurrentUp(), sim.startConcurrentUp()];
+    await sim.status();
+    for (const { outcome } of await Promise.all(runs)) expect(outcome).toBe("succeeded");
+    expect(waitsIn(sim)).toBe(true);
+  });
+
+  test("does not hold up the rerun after a kill", async () => {
+    const sim = await withEdit();
+    sim.after("helm apps/cilium", () => sim.kill());
+    expect((await sim.up()).outcome).toBe("killed");
+    await converge(sim);
+    expect(waitsIn(sim)).toBe(false);
+  });
+});

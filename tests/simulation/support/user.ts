@@ -372,12 +372,15 @@ export class SimulatedUser {
   /** Starts each step as soon as its dependencies have ended. Returns the names of the steps. */
   async #runSteps(run: ActiveRun, planned: PlannedRun): Promise<string[]> {
     const { declared, plan, editedReleases } = planned;
-    const steps = stepsOf(declared, plan, `run-${this.#cluster.nextId()}`, editedReleases);
+    const runId = `run-${this.#cluster.nextId()}`;
+    const steps = stepsOf(declared, plan, runId, editedReleases);
     const ends = new Map(steps.map(({ name }) => [name, Promise.withResolvers<void>()]));
     await Promise.all(
       steps.map(async (step) => {
         await Promise.all(step.after.map((name) => ends.get(name)?.promise));
-        await ("applies" in step ? this.#runHelm(run, planned, step) : this.#runStep(run, step));
+        await ("applies" in step
+          ? this.#runHelm(run, runId, planned, step)
+          : this.#runStep(run, step));
         ends.get(step.name)?.resolve();
       }),
     );
@@ -385,12 +388,21 @@ export class SimulatedUser {
   }
 
   /** Applies a release's edit, if it has one. Like Helm without `--wait`, it returns at once. */
-  async #runHelm(run: ActiveRun, planned: PlannedRun, { name }: AppStep): Promise<void> {
+  async #runHelm(
+    run: ActiveRun,
+    runId: string,
+    planned: PlannedRun,
+    { name }: AppStep,
+  ): Promise<void> {
     const release = this.#stack.releases.find((each) => each.name === name);
     if (run.outcome !== "succeeded" || !release || !planned.editedReleases?.includes(name)) return;
     run.steps.push(name);
     await this.#spawn(run, name, async (context, process) => {
-      await beginRelease(context, planned, { name, version: "1.0.0", isInstall: false });
+      await beginRelease({ ...context, runId }, planned, {
+        name,
+        version: "1.0.0",
+        isInstall: false,
+      });
       process.trace(`> helm upgrade ${name}`);
       this.#oracle.onRelease(process);
       run.changes.push(`helm ${name}`);
