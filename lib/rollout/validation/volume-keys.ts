@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { VolumeStatus } from "../../clients/talos/diagnostics.ts";
+import { livePartOf } from "../../machine-config/impact.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { wantedVolumesIn } from "../../machine-config/volume-layout.ts";
 import {
@@ -82,6 +83,39 @@ const refuseReplacement = () =>
     edit(
       `Add the new key in a free slot, and remove the old key in a later run. See ${runbook.diskKeys}.`,
     ),
+  );
+
+/**
+ * Whether an edit adds a key to STATE that its reboot would not enroll. A boot opens STATE with the
+ * keys of the last active config, so only a key that is applied live beforehand is enrolled.
+ */
+export function stagesNewStateKey(from: string, to: string, talosVersion: string): boolean {
+  const isMissingFrom = (config: string) => {
+    const keys = keysIn(config).get("STATE") ?? [];
+    const declared = keysIn(to).get("STATE") ?? [];
+    return keys.length > 0 && declared.some((key) => !keys.some((old) => isSameKey(old, key)));
+  };
+  return isMissingFrom(from) && isMissingFrom(livePartOf(from, to, talosVersion));
+}
+
+/** Refuses an edit for which `stagesNewStateKey` is true. */
+export const refuseStagedKey = (): Finding =>
+  refusal(
+    "volume-keys",
+    "Talos would not enroll the new key of the volume STATE, because it cannot take this edit " +
+      "before the reboot",
+    edit(
+      "First declare STATE's present keys in a VolumeConfig instead of " +
+        `machine.systemDiskEncryption.state, and run ${commandLine("up")}. Then add the new key ` +
+        `there. See ${runbook.diskKeys}.`,
+    ),
+  );
+
+/** Warns of a revert for which `stagesNewStateKey` is true. */
+export const warnOfStagedKey = (): Finding =>
+  warning(
+    "Talos enrolls the restored key of the volume STATE only at a second boot",
+    command(`Run ${commandLine("reboot")} afterwards.`),
   );
 
 /** Whether a key was in the volume's header after the last boot. True if Talos does not say. */

@@ -476,6 +476,26 @@ describe("STATE", () => {
     expectBoots(sim);
   });
 
+  test("gets a new key on Talos 1.13 only after its keys have moved into a document", async () => {
+    const legacy = (keys: object[]) => ({
+      machine: { systemDiskEncryption: { state: { provider: "luks2", keys } } },
+    });
+    const stack = { ...defaultTimeouts, talosVersion: "v1.13.5" };
+    const sim = new Simulation({ controlPlane: 1, workers: 1, stack });
+    declare(sim, legacy(nodeId));
+    await converge(sim);
+    const both = [...nodeId, key.tpm(1)];
+    for (const patch of [legacy(both), state(both)]) {
+      declare(sim, patch);
+      expectStopped(await sim.up(), { check: "volume-keys", message: "would not enroll" });
+    }
+    for (const keys of [nodeId, both, [key.tpm(1)]]) {
+      declare(sim, state(keys));
+      await converge(sim);
+    }
+    expectBoots(sim);
+  });
+
   test("keeps its old key until a boot has enrolled the new one", async () => {
     const sim = await newCluster([state(nodeId)]);
     editWithoutCheck(sim, state([...nodeId, key.tpm(1)]));
