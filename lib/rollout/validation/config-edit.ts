@@ -24,8 +24,18 @@ export interface ConfigEdit extends NodeConfigs {
 }
 
 /**
+ * Whether a node has yet to be installed. A machine that does not answer counts if the cluster has
+ * no Node for it: the program may be about to create it, or it may still be booting.
+ */
+export function awaitsInstallation(node: NodeSpec, observed: Observed): boolean {
+  const state = observed.nodes.get(node.hostname)?.state;
+  if (state !== "unreachable") return state === "maintenance";
+  return observed.api.state === "ready" && !nodeObjectOf(observed, node);
+}
+
+/**
  * Describes a node's config change, with the other nodes' configs. Undefined for a cluster member
- * that keeps its config, and for a machine that could not be read.
+ * that keeps its config, or that could not be read.
  */
 export function configEditOf(
   node: NodeSpec,
@@ -33,7 +43,7 @@ export function configEditOf(
   observed: Observed,
 ): ConfigEdit | undefined {
   const state = observed.nodes.get(node.hostname)?.state;
-  if (state !== "configured" && state !== "maintenance") return undefined;
+  if (state !== "configured" && !awaitsInstallation(node, observed)) return undefined;
   const own = configsOf(node, observed);
   if (own.isMember && own.active === node.machineConfig) return undefined;
   const others = declared.nodes.filter(({ hostname }) => hostname !== node.hostname);
