@@ -17,37 +17,63 @@ import { readSetting, toPem } from "../../machine-config/read.ts";
 import { ApiError, failedAs, RetryableError } from "../../util/errors.ts";
 import { stringsIn, valueAt } from "../../util/values.ts";
 import { waitUntilClear } from "../gates/baseline/compare.ts";
-import { updateBaseline } from "../gates/baseline/write.ts";
+import { updateBaseline, writeBaseline } from "../gates/baseline/write.ts";
 import { afterManifestsApplied, withManifests } from "../halt/transitions.ts";
 import { withoutAllowed } from "../health/faults.ts";
 import { judgeWorkload } from "../health/release.ts";
 import { controllerKinds, digestOf } from "../health/workloads.ts";
-import type { Baseline } from "../model/baseline.ts";
+import { type Baseline, emptyBaseline } from "../model/baseline.ts";
 import { configsOf } from "../model/change.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
-import { sleep, waitFor } from "../model/wait.ts";
-import { listNodes, withApi } from "../observe/kubernetes.ts";
+import { sleep, waitFor, waitUpTo } from "../model/wait.ts";
+import { anyApiServer, listNodes, withApi } from "../observe/kubernetes.ts";
 import { readBaseline } from "../observe/read-baseline.ts";
 import { listWorkloadsIn } from "../observe/release.ts";
 import { StopError } from "../stop/error.ts";
 import { stuckPodEvictor } from "./await-workloads.ts";
 import type { Attempt } from "./pending-change.ts";
 
-/** Records a control plane node's manifests before an edit that may alter them. */
-export async function rememberManifests(
-  context: Context,
-  { target: { node, observedNode }, change, isInBaseline }: Attempt,
-): Promise<void> {
+/**
+ * Records a control plane node's manifests before an edit that may alter them. Without the
+ * Kubernetes API, they are kept in `attempt.manifestDigests`, for `storeManifestsAfterOutage`.
+ */
+export async function rememberManifests(context: Context, attempt: Attempt): Promise<void> {
+  const { target, change, isInBaseline } = attempt;
+  const { node, observedNode, situation } = target;
+  const lacksApi = situation === "api-down" || situation === "api-unreachable";
   const edits = configsOf(change).flatMap((config) => changesBetween(observedNode.active, config));
-  if (!isInBaseline || !isControlPlane(node) || !edits.some(mayAlterManifests)) return;
+  if (!(isInBaseline || lacksApi) || !isControlPlane(node) || !edits.some(mayAlterManifests))
+    return;
   const { digests } = await readManifests(context, node);
-  await store(context, (stored) =>
-    withManifests(stored, { digests, ...stored.manifests, hostname: node.hostname, isDue: true }),
-  );
+  if (lacksApi) attempt.manifestDigests = digests;
+  else await store(context, (stored) => withManifestsDue(stored, node, digests));
 }
+
+/** How long to wait for the API after a repair. It may only return with another node's repair. */
+const apiReturnSeconds = 30;
+
+/** Records the manifests from before an edit that was made without the API, if the API is back. */
+export async function storeManifestsAfterOutage(context: Context, attempt: Attempt): Promise<void> {
+  const { target, manifestDigests, hasBegun } = attempt;
+  if (!manifestDigests || !hasBegun) return;
+  attempt.manifestDigests = undefined;
+  await waitUpTo(context, apiReturnSeconds, "the Kubernetes API", async () => {
+    const api = await anyApiServer(context);
+    const stored = await readBaseline(api);
+    const baseline = stored ?? emptyBaseline(context.clusterClock.now());
+    await writeBaseline(api, stored, withManifestsDue(baseline, target.node, manifestDigests));
+  });
+}
+
+/** Marks the manifests as due. Earlier digests stay, because the cluster still has those objects. */
+const withManifestsDue = (
+  baseline: Baseline,
+  { hostname }: NodeRef,
+  digests: Readonly<Record<string, string>>,
+): Baseline => withManifests(baseline, { digests, ...baseline.manifests, hostname, isDue: true });
 
 /**
  * Applies the objects that the rollout's edits have altered, and waits for their workloads.

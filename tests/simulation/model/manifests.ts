@@ -5,14 +5,16 @@ import type { Cluster } from "./cluster.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 
 /** Lists the objects that Talos renders from a control plane node's config. */
-export function renderManifests({ documents: [{ cluster }] }: MachineConfig): Json[] {
+export function renderManifests({ documents: [{ cluster, machine }] }: MachineConfig): Json[] {
   const flags = Object.entries(cluster.proxy?.extraArgs ?? {});
   const command = ["kube-proxy", ...flags.map(([name, value]) => `--${name}=${value}`)];
+  const port = machine.features?.kubePrism?.port;
+  const env = [{ name: "KUBERNETES_SERVICE_PORT", value: port }];
   const kubeProxy = {
     apiVersion: "apps/v1",
     kind: "DaemonSet",
     metadata: { name: "kube-proxy", namespace: "kube-system" },
-    spec: { template: { spec: { containers: [{ name: "kube-proxy", command }] } } },
+    spec: { template: { spec: { containers: [{ name: "kube-proxy", command, env }] } } },
   };
   const inline = (cluster.inlineManifests ?? []).flatMap(({ contents = "" }: Json) =>
     contents.startsWith("[") ? JSON.parse(contents) : [],

@@ -114,6 +114,19 @@ describe("an edit of Talos's manifests", () => {
     expect(commandIn(sim)).toContain("--metrics-bind-address=0.0.0.0:10249");
   });
 
+  test.each([1, 3])(
+    "includes a port that is changed while all %i API servers are down",
+    async (controlPlane) => {
+      const sim = await Simulation.running({ controlPlane });
+      for (const { hostname } of sim.stack.nodes) sim.drift(hostname, "crashApiServer");
+      sim.wait(120);
+      sim.stack.patch({ machine: { features: { kubePrism: { enabled: true, port: 7446 } } } });
+      await converge(sim);
+      expect(JSON.stringify(sim.cluster.manifests.objects.get(kubeProxy))).toContain("7446");
+      expect(await previewText(sim)).toBe("");
+    },
+  );
+
   test("survives a killed run and a phoebe reboot", async () => {
     const sim = await smallCluster();
     sim.stack.patch(flag, "c1");
