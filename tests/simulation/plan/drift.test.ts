@@ -156,6 +156,33 @@ describe("drift", () => {
     await converge(sim, { allow: [`check/image-drift/${name}`] });
   });
 
+  test("a manual Talos rollback needs consent to undo while every API server is down", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+    sim.stack.patch("crashApiServer", "c1");
+    sim.drift("c1", "crashApiServer");
+    sim.upgradeByHand("c1", "v1.14.1");
+    sim.wait(120);
+    const { prevented, work } = await sim.preview();
+    expect(work.actions).toEqual([]);
+    expect(prevented.refusals).toContainEqual(expect.objectContaining({ check: "image-drift" }));
+    expect((await sim.confirm()).changes).toEqual([]);
+    sim.stack.revert("crashApiServer");
+    const allow = ["check/image-drift/c1"];
+    await sim.preview({ allow });
+    expect((await sim.confirm({ allow })).error).toBe("");
+  });
+
+  test("a new version needs no consent while every API server is down", async () => {
+    const sim = await smallCluster();
+    sim.drift("c1", "crashApiServer");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    await sim.preview();
+    expect((await sim.confirm()).error).toBe("");
+  });
+
   test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
