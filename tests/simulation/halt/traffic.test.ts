@@ -91,9 +91,19 @@ describe("traffic out", () => {
   });
 });
 
-describe.each(["198.51.100.9", "localhost"])("with a registry mirror at %s", (host) => {
+test("an edit that cuts pods off from the outside fails behind a mirror on localhost", async () => {
+  const mirrors = { "*": { endpoints: ["http://localhost:5000"] } };
+  const sim = await smallCluster({ patches: [{ machine: { registries: { mirrors } } }] });
+  const { agents } = addReleases(sim);
+  declareChart(sim, "cilium", "harmless");
+  sim.cluster.probePods.hasEgress = () => agents.version === charts.original;
+  await expectHaltUntilUndone(sim, "cannot reach registry.k8s.io:443");
+});
+
+describe.each(["198.51.100.9", "localhost"])("with only a registry mirror at %s", (host) => {
   async function withMirror() {
-    const mirrors = { "registry.k8s.io": { endpoints: [`http://${host}:5000`] } };
+    const mirror = { endpoints: [`http://${host}:5000`], skipFallback: true };
+    const mirrors = { "registry.k8s.io": mirror };
     const sim = await smallCluster({ patches: [{ machine: { registries: { mirrors } } }] });
     const { agents } = addReleases(sim);
     declareChart(sim, "cilium", "harmless");

@@ -17,6 +17,10 @@ test.each([
   ],
   [['{ kind: EnvironmentConfig, variables: { HTTPS_PROXY: "http://proxy" } }'], "proxy"],
   [['machine: { env: { https_proxy: "proxy:3128" } }'], undefined],
+  [[document("*", "localhost:5000")], "registry.example"],
+  [[document("*", '127.0.0.1" }, { url: "https://second')], "second"],
+  [[document("*", "localhost").replace("endpoints", "skipFallback: true, endpoints")], undefined],
+  [[document("*", "any"), 'machine: { env: { https_proxy: "http://[::1]:3128" } }'], "any"],
 ])("a node with %j pulls from %s", (documents, host) => {
   expect(firstHopTo("registry.example", documents.join("\n---\n"))?.host).toBe(host);
 });
