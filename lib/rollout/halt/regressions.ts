@@ -45,6 +45,7 @@ import {
   type Condition,
   condition,
   conditionId,
+  failing,
   hostnameIn,
   isEssential,
   missingNode,
@@ -96,6 +97,8 @@ export interface Regression extends Condition {
   readonly startingSince?: number;
   /** For a workload: whether one of its pods is waiting for a node. */
   readonly hasUnscheduledPod?: boolean;
+  /** For a workload: whether it has so far only lost pods on nodes that are not Ready. */
+  readonly isDownWithNode?: boolean;
   /**
    * For a probe, unless it has no clear result: whether it shows a failure in the cluster, or may
    * be due to a service outside, such as a registry or a time server.
@@ -126,10 +129,26 @@ export function findRegressions(
   const faults = findNewFaults(baseline, health, options.isLast);
   // At the end of a run, actions/release.ts judges the workloads of the changed releases.
   const releases = options.isLast ? [] : releasesIn(baseline);
-  const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) =>
-    asRegression(baseline, workload),
-  );
+  const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) => ({
+    ...asRegression(baseline, workload),
+    isDownWithNode: !wasOwnRegression(baseline, workload) && isOnlyOnDownNodes(workload, health),
+  }));
   return withoutAllowed([...faults, ...workloads], options.allow);
+}
+
+/** Whether a workload was a regression at the last comparison, and not only with its nodes. */
+function wasOwnRegression({ regressions, downWithNodes }: Baseline, workload: Workload): boolean {
+  const key = keyOf(workloadCondition(workload));
+  return key in regressions && !downWithNodes?.includes(key);
+}
+
+/** Whether a workload has lost pods on nodes that are not Ready, and on no other node. */
+function isOnlyOnDownNodes({ pods }: Workload, { faults }: ClusterHealth): boolean {
+  const down = failing(faults)
+    .filter(({ type }) => type === "NodeReady")
+    .flatMap(({ subject }) => hostnameIn(subject) ?? []);
+  const lost = pods.filter((pod) => !isAvailable(pod) && pod.hostname !== undefined);
+  return lost.length > 0 && lost.every((pod) => isOn(down, pod));
 }
 
 /** The regressions of the nodes, the control plane and storage. */
@@ -176,7 +195,8 @@ function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false
  * 2. it fails on a changed node while it works on an unchanged node, or
  * 3. it was a regression at the last comparison. This keeps an update of the workload that does not
  *    help from ending the halt. Once the rollout has been reverted, this rule applies only while
- *    the workload fails on a changed node, or
+ *    the workload fails on a changed node. It does not apply to a workload that was only down with
+ *    its nodes, whose own faults hold the halt, or
  * 4. it had a working pod, was updated, and now crashes where the rollout has made a change, while
  *    no unchanged node shows whether the update is to blame (`crashesWithoutComparison`).
  *
@@ -219,7 +239,8 @@ function findRegressedWorkloads(
       (pod) => ["working", "recovered"].includes(pod.state) && isOn(unchanged, pod),
     );
     const meetsRule2 = failsOnChanged && worksOnUnchanged;
-    const meetsRule3 = wasRegression && (failsOnChanged || !isReverted(baseline));
+    const meetsRule3 =
+      wasOwnRegression(baseline, workload) && (failsOnChanged || !isReverted(baseline));
     return meetsRule2 || meetsRule3 || crashesWithoutComparison(baseline, workload);
   });
 }
@@ -300,9 +321,9 @@ export function isWorse(
 function asRegression(baseline: Baseline, workload: Workload): Regression {
   const down = workload.pods.filter((pod) => !isAvailable(pod));
   const before = baseline.workloads[workloadIdOf(workload)];
-  const failing = failingIn({ lacking: excusedPodsOf(before, ["recovered"]) });
+  const failedBefore = failingIn({ lacking: excusedPodsOf(before, ["recovered"]) });
   const newlyDown = down.filter(
-    ({ id, hostname }) => hostname !== undefined && !failing.includes(id),
+    ({ id, hostname }) => hostname !== undefined && !failedBefore.includes(id),
   );
   const changed = changedNodesIn(baseline);
   const isOfChangedRelease = releasesIn(baseline).includes(workload.release ?? "");
@@ -352,9 +373,9 @@ export function findDamage(
   health: ClusterHealth,
   options: { readonly allow: readonly string[]; readonly startSeconds: number },
 ): Damage[] {
-  const failing = health.faults.filter(isEssential).map(({ subject }) => hostnameIn(subject));
+  const broken = health.faults.filter(isEssential).map(({ subject }) => hostnameIn(subject));
   const changed = changedNodesIn(baseline).filter(
-    (hostname) => ![...health.unverified, ...failing].includes(hostname),
+    (hostname) => ![...health.unverified, ...broken].includes(hostname),
   );
   const isOverdue = ({ startingSince }: WorkloadPod) =>
     startingSince !== undefined && health.readAt - startingSince >= options.startSeconds;

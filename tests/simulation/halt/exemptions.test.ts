@@ -122,6 +122,38 @@ describe("a workload that is updated during the rollout", () => {
     expect(closingOutput(sim)).toContain("apps/api");
   });
 
+  /** Takes c1's kubelet down for one run, and then updates an app so that it fits on no node. */
+  async function updateDuringOutage(sim: Simulation, app: App) {
+    sim.inject("kubeletDown", "c1");
+    sim.wait(120);
+    expect((await sim.up()).outcome).toBe("failed");
+    Object.assign(app, { version: 2, working: 0 });
+    sim.heal();
+  }
+
+  test("does not halt the rollout because it has been down with its node before", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    const app = sim.cluster.workloads.add("Deployment", "api", { on: ["c1"] });
+    sim.stack.patch("sysctl");
+    sim.before("applyConfig w1", () => sim.kill());
+    await sim.up();
+    await updateDuringOutage(sim, app);
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/api");
+  });
+
+  test("keeps its halt if it had failed before its node went down", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const app = workloads.add("Deployment", "api", {
+      on: ["c1"],
+      pinnedBy: "volume",
+      failsOn: isUpgraded,
+    });
+    expectFailed(await sim.up(), ["halted", "apps/api"]);
+    await updateDuringOutage(sim, app);
+    expectFailed(await sim.up(), ["halted", "apps/api"]);
+  });
+
   test("is listed at the end if its new revision never starts", async () => {
     const { sim, workloads } = await beforeUpgrade();
     sim.after("upgrade c1", () => workloads.happen("brokenUpdate"));
