@@ -78,6 +78,30 @@ test("an etcd that Talos has given up on needs a reboot that works without the A
   await expectEverywhere(sim, `talosctl -n ${sim.machine("c1").address} reboot`);
 });
 
+test("a refusal for etcd's quorum also says what blocks the repair of a member", async () => {
+  const sim = await smallCluster({ controlPlane: 1 });
+  sim.drift("c1", "crashEtcd");
+  sim.powerCycle("c1");
+  sim.wait(600);
+  sim.stack.kubernetesVersion = "v1.35.0";
+  const run = await sim.up();
+  expect(run.outcome).toBe("refused");
+  expect(run.error).toMatch(/\[etcd-quorum\].*\[newer-version\] c1/s);
+
+  sim.stack.kubernetesVersion = "v1.35.1";
+  await converge(sim);
+});
+
+test("a refused plan does not say that it makes the changes that are not blocked", async () => {
+  const sim = await smallCluster();
+  sim.stack.node("w1").talosVersion = "v1.14.0";
+  expect(await previewText(sim)).toContain("makes the other changes");
+  sim.stack.patch("podSubnet", "c1");
+  const text = formatPlan(await sim.preview()).join("\n");
+  expect(text).toContain("Blocked: [newer-version] w1");
+  expect(text).not.toContain("makes the other changes");
+});
+
 const backUp = (sim: Simulation, verify = async (_file: string) => {}) =>
   answerOf(sim, (context) => backUpEtcd(context, verify));
 

@@ -76,16 +76,27 @@ function judgeLostData(sources: PlanSources, actions: readonly Action[]): Findin
 
 /** Turns the refusal for etcd's alarm or lost quorum into a warning, if the run has a repair. */
 function warnIfRepairable(outage: Finding, sources: PlanSources, actions: readonly Action[]) {
-  // During an alarm, only the repair of an API server works, because it does not write to etcd.
-  const repairsApiServer = sources.observed.api.state !== "ready" && actions.length > 0;
-  // A new config or image may start a member again. `persist` only changes the config of the next
-  // boot, and a blank machine cannot join without a quorum.
-  const down = hostnamesOf(membersIn(sources.symptoms, "empty", ...exitedStates));
+  const repairable = findRepairableNodes(outage, sources);
+  // `persist` only changes the config of the next boot, which starts no member.
   const repairsMember = actions.some(
-    ({ hostname, type }) => down.includes(hostname) && type !== "persist",
+    ({ hostname, type }) => repairable.includes(hostname) && type !== "persist",
   );
+  const repairsApiServer = repairable.length > 0 && actions.length > 0;
   const isRepairable = outage.check === "etcd-alarm" ? repairsApiServer : repairsMember;
   return isRepairable ? warning(outage.message, ...outage.remedies) : outage;
+}
+
+/** Lists the hostnames of the nodes on which a new config or image may end an outage. */
+function findRepairableNodes(outage: Finding, sources: PlanSources): string[] {
+  const { declared, observed, symptoms } = sources;
+  // A member may start again, but a blank machine cannot join without a quorum.
+  if (outage.check === "etcd-quorum")
+    return hostnamesOf(membersIn(symptoms, "empty", ...exitedStates));
+  // During an alarm, only the repair of an API server works, because it does not write to etcd.
+  if (outage.check === "etcd-alarm" && observed.api.state === "ready") return [];
+  return hostnamesOf(declared.cluster.controlPlane).filter(
+    (hostname) => observed.nodes.get(hostname)?.state === "configured",
+  );
 }
 
 /** Turns the warning of an outage into a refusal, if the steps could only wait as the plan has. */
@@ -105,15 +116,14 @@ export function mayEndOutage(sources: PlanSources, actions: readonly Action[]): 
  * blocked change may be the repair, such as the downgrade of an API server that does not start.
  */
 export function findBlockedRepairs(
-  { declared, observed }: PlanSources,
+  sources: PlanSources,
   diagnosis: readonly Finding[],
   blocked: readonly Finding[],
 ): Finding[] {
-  if (!diagnosis.some((finding) => finding.check === "outage" && prevents(finding))) return [];
-  const answering = hostnamesOf(declared.cluster.controlPlane).filter(
-    (hostname) => observed.nodes.get(hostname)?.state === "configured",
-  );
-  return blocked.filter(({ hostnames }) => hostnames.some((each) => answering.includes(each)));
+  const repairable = diagnosis
+    .filter(prevents)
+    .flatMap((outage) => findRepairableNodes(outage, sources));
+  return blocked.filter(({ hostnames }) => hostnames.some((each) => repairable.includes(each)));
 }
 
 /** Says why no API server is ready, if no member of etcd has shown a cause. */
