@@ -58,9 +58,8 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "repair":
       return () => {
         // As the guide says, a volume whose only key went with the system disk is erased.
-        for (const { disks, volumes } of sim.cluster.machines)
-          if (volumes.statuses["u-media"]?.error?.includes("no handlers available"))
-            disks.wipePartition("u-media");
+        for (const { disks } of sim.cluster.machines.filter(hasLostKey))
+          disks.wipePartition("u-media");
         sim.heal();
       };
     // The scenarios prepare wiped machines before they follow any advice.
@@ -164,7 +163,24 @@ const wayToEdit =
     return isOperation(run) && followUp(() => sim.up());
   };
 
+const hasLostKey = ({ volumes }: Machine) =>
+  volumes.statuses["u-media"]?.error?.includes("no handlers available") === true;
+
+/** Whether a stop is about a volume that a reinstalled node cannot open, and about no bad config. */
+function isOnlyAboutLostKey(sim: Simulation, { stops, remedies }: RunResult): boolean {
+  const machines = stops.flatMap(({ nodes = [] }) =>
+    nodes.map(({ hostname }) => sim.machine(hostname)),
+  );
+  return (
+    remedies.some(pointsToVolumeGuide) &&
+    machines.length > 0 &&
+    machines.every((machine) => hasLostKey(machine) && !runsBadConfig(machine))
+  );
+}
+
 function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
+  // The remedy says "if an edit is the cause", which a bad edit of another node is not.
+  if (isOnlyAboutLostKey(sim, run)) return false;
   // The stack may be correct already, and not have reached every node: an operation applies no
   // config, and a run may have stopped after its first repair.
   const isUnapplied =

@@ -26,12 +26,17 @@ export function assertSurvivesPowerCut(sim: Simulation): void {
     .filter(({ paused }) => !paused)
     .map(({ hostname }) => sim.machine(hostname));
   const before = machines.filter(isWorking).map((each) => [each, readyVolumesOf(each)] as const);
+  // Such a kubelet dies without a power cut too, and later than any run watches its node.
+  const { minReadySeconds } = sim.stack.declare().cluster;
+  const diesLate = ({ harm }: Machine) =>
+    harm?.breaks === "kubelet" && harm.seconds > minReadySeconds;
   for (const { hostname } of machines) sim.powerCycle(hostname);
   sim.wait(sim.cluster.rebootSeconds + 180);
 
   const problems = before.flatMap(([machine, volumes]) => {
     const { stateError = "it is not healthy" } = machine.volumes;
-    if (!isWorking(machine)) return `${machine.hostname} is not back: ${stateError}`;
+    const isBack = diesLate(machine) ? machine.runsServices : isWorking(machine);
+    if (!isBack) return `${machine.hostname} is not back: ${stateError}`;
     return findChangedVolumes(machine, volumes);
   });
   sim.assert(problems.length === 0, `power cut: ${problems.join(", ")}`);

@@ -213,7 +213,9 @@ export class Disks {
 
   /** Gives a disk another name. A disk that has that name gets the first disk's old name. */
   rename(name: string, newName: string): void {
-    const [disk, other] = [name, newName].map((each) => this.all.find((it) => it.name === each));
+    // A missing disk keeps a name too, or two disks would have the same one after its return.
+    const known = this.all.concat(this.missing ?? []);
+    const [disk, other] = [name, newName].map((each) => known.find((it) => it.name === each));
     if (disk) disk.name = newName;
     if (other) other.name = name;
     this.#set(this.all);
