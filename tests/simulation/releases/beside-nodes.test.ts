@@ -126,3 +126,18 @@ describe("the lease of a release", () => {
     expect(waitsIn(sim)).toBe(false);
   });
 });
+
+test.each([
+  ["harmless", "succeeded"],
+  ["crashing", "failed"],
+] as const)("a reboot whose end meets another run's %s release has %s", async (chart, outcome) => {
+  const sim = await smallCluster({ workers: 2, storage: "ceph" });
+  addReleases(sim);
+  declareChart(sim, "cilium", chart);
+  sim.after("reboot w2", () => {
+    // The last comparison waits for this replica, and holds no lease meanwhile.
+    sim.injectFor(200, "replicaFailed", "w2");
+    void sim.startConcurrentUp();
+  });
+  expect((await sim.reboot("w2")).outcome).toBe(outcome);
+});
