@@ -14,7 +14,7 @@ describe("undoing a harmless edit", () => {
     const sim = await smallCluster({ workers: 2 });
     sim.stack.patch("sysctl");
     const { collection, name } = baselineConfigMap;
-    await killUpAfter(sim, `PATCH ${collection}/${name}`);
+    await killUpAfter(sim, `DELETE ${collection}/${name}`);
     sim.stack.patch("breakPods");
     expectFailed(await sim.up(), ["halted"]);
     return sim;
@@ -44,6 +44,29 @@ test("a halt outlasts a request to delete its ConfigMap, which takes effect at t
   sim.stack.revert("breakPods");
   await converge(sim);
   expect(sim.cluster.baseline).toBeUndefined();
+});
+
+describe("the deletion of the baseline", () => {
+  const path = `${baselineConfigMap.collection}/${baselineConfigMap.name}`;
+
+  test.each(["DELETE", "PATCH"])("leaves none unprotected if killed after %s", async (method) => {
+    const sim = await smallCluster();
+    sim.stack.patch("sysctl");
+    await killUpAfter(sim, `${method} ${path}`);
+    const finalizers = method === "DELETE" ? [baselineConfigMap.finalizer] : undefined;
+    expect(sim.cluster.baseline?.metadata.finalizers).toEqual(finalizers);
+    await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+
+  test("takes one request if it has no finalizer", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("sysctl");
+    sim.before(`DELETE ${path}`, () => delete sim.cluster.baseline.metadata.finalizers);
+    await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+    expect(sim.history()).not.toContain(`PATCH ${path}`);
+  });
 });
 
 test("a stop at the failed copies of a paused node offers its reinstall", async () => {

@@ -67,17 +67,21 @@ export async function updateBaseline(api: KubernetesClient, next: (stored: Basel
 }
 
 /**
- * Removes the ConfigMap's finalizer, and deletes the ConfigMap, which ends the rollout.
+ * Deletes the ConfigMap, which ends the rollout. Only the last request takes effect: until the
+ * finalizer is removed, the baseline stays protected, and any run can use it and write to it.
  *
  * @throws {ApiError} With status 409 if another process has written the ConfigMap since the read.
  */
 export async function deleteBaseline(api: KubernetesClient, stored: StoredBaseline): Promise<void> {
-  const body = { metadata: { resourceVersion: stored.resourceVersion, finalizers: null } };
-  const { metadata } = await api.request<ConfigMap>(path, { method: "PATCH", body });
-  // If someone has asked for the deletion already, Kubernetes has just carried it out.
-  if (metadata.deletionTimestamp) return;
-  const preconditions = { resourceVersion: metadata.resourceVersion };
-  await api.request(path, { method: "DELETE", body: { preconditions } });
+  const preconditions = { resourceVersion: stored.resourceVersion };
+  const { metadata } = await api.request<Partial<ConfigMap>>(path, {
+    method: "DELETE",
+    body: { preconditions },
+  });
+  // A baseline without a finalizer, as older versions wrote it, is already gone.
+  if (!metadata?.finalizers?.length) return;
+  const body = { metadata: { resourceVersion: metadata.resourceVersion, finalizers: null } };
+  await api.request(path, { method: "PATCH", body });
 }
 
 /**
