@@ -10,7 +10,6 @@ import { severitiesOf, withoutAllowed, worseThan } from "../health/faults.ts";
 import type { Severities } from "../model/baseline.ts";
 import { messagesOf } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
-import type { NodeRef } from "../model/declared.ts";
 import { anyApiServer, getNode } from "../observe/kubernetes.ts";
 import {
   awaitedIn,
@@ -19,6 +18,7 @@ import {
   type WorkingCopies,
 } from "../observe/storage/checks.ts";
 import { StalePlanError } from "../stop/error.ts";
+import { readHealthyStorage, type StorageRequest } from "./storage.ts";
 
 /** How long a copy may be down before the change starts over, as after a database's switchover. */
 const patienceSeconds = 30;
@@ -32,23 +32,29 @@ export interface PassedStorage {
 }
 
 /**
- * Reads the state of storage. Call it before the gate's last reading, so that no failure falls
- * between the two.
+ * Makes the gate's last reading, and returns the state that has passed. Undefined if it has not.
+ *
+ * The report does not list the copies, so they are listed before and after it, and the better list
+ * counts. A copy that fails or recovers meanwhile is then expected to work.
  *
  * @throws {RetryableError} If a request fails.
  */
 export async function readPassedStorage(
   context: ReadContext,
-  node: NodeRef,
-): Promise<PassedStorage> {
+  request: StorageRequest,
+): Promise<PassedStorage | undefined> {
   const api = await anyApiServer(context);
-  const [kubeNode, all, report] = await Promise.all([
-    getNode(api, node),
+  const [kubeNode, before] = await Promise.all([
+    getNode(api, request.node),
     listWorkingCopies(api),
-    readStorage(context, api),
   ]);
+  const report = await readHealthyStorage(context, request);
+  if (!report) return undefined;
   const nodeName = kubeNode?.metadata.name;
-  const own = [...all].filter(([, nodeNames]) => nodeNames.some((each) => each === nodeName));
+  const own = [...before, ...(await listWorkingCopies(api))]
+    .filter(([, nodeNames]) => nodeNames.some((each) => each === nodeName))
+    // Of two entries for the same data, the map keeps the later one.
+    .sort(([, a], [, b]) => a.length - b.length);
   return { nodeName, copies: new Map(own), problems: severitiesOf(awaitedIn(report)) };
 }
 

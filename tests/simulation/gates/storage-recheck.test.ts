@@ -1,5 +1,7 @@
 /** Tests what keeps a node from rebooting if storage gets worse after the `storage` gate. */
 import { expect, test } from "vitest";
+import { readPassedStorage } from "../../../lib/rollout/gates/storage-recheck.ts";
+import { answerOf, declaredNode } from "../support/decisions.ts";
 import { converge, disruptionsOf, expectFailed, smallCluster } from "../support/helpers.ts";
 
 test.each(["longhorn", "ceph"] as const)(
@@ -52,4 +54,19 @@ test("the error names a replica that fails in every drain", async () => {
   expectFailed(run, ["keeps-changing", "the replicas of shared (Longhorn) on other nodes"]);
   expect(disruptionsOf(run)).not.toContain("reboot w1");
   expect(sim.isCordoned("w1")).toBe(false);
+});
+
+test("a replica that recovers just before the gate's last reading has to keep working", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  const recover = sim.inject("replicaFailed", "w2");
+  sim.wait(60);
+  // That reading begins with the disruption budgets.
+  sim.before("GET /apis/policy", () => {
+    recover();
+    sim.wait(600);
+  });
+  const request = { node: declaredNode(sim, "w1"), change: undefined, drains: true };
+  const passed = await answerOf(sim, (context) => readPassedStorage(context, request));
+  expect(passed?.problems).toEqual({});
+  expect([...(passed?.copies.values() ?? [])].flat()).toContain("w2");
 });

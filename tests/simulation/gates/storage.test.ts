@@ -1,6 +1,6 @@
 /** Tests the `storage` gate: which states of replicated storage let a node go down. */
 import { describe, expect, test } from "vitest";
-import { isStorageHealthy } from "../../../lib/rollout/gates/storage.ts";
+import { readHealthyStorage } from "../../../lib/rollout/gates/storage.ts";
 import type { RolloutChange } from "../../../lib/rollout/model/baseline.ts";
 import { imageIdOf } from "../../../lib/rollout/model/node-state.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
@@ -298,7 +298,7 @@ test("a revert waits for a rebuild, because it is unknown which nodes that needs
   };
   expect(
     await answerOf(sim, (context) =>
-      isStorageHealthy(context, { node, change: revert, drains: true }),
+      readHealthyStorage(context, { node, change: revert, drains: true }),
     ),
-  ).toBe(false);
+  ).toBeUndefined();
 });
