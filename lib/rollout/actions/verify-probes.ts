@@ -23,7 +23,13 @@ import {
   warnOfSkipped,
   warnOfUntested,
 } from "../probes/required.ts";
-import { judge, type ProbeResult, showsFailure, toCondition } from "../probes/result.ts";
+import {
+  judge,
+  lacksShortNames,
+  type ProbeResult,
+  showsFailure,
+  toCondition,
+} from "../probes/result.ts";
 import type { Expectation } from "./check-node.ts";
 import { writeTransition } from "./pending-change.ts";
 
@@ -175,6 +181,13 @@ export class VerificationProbes {
   get #probed(): ProbedNode {
     const { config, peers = [], baseline } = this.#expected;
     const [node, allocatableBefore] = [this.#node, this.before?.allocatable];
-    return { node, config, peers: partnersOf(node, peers, baseline), allocatableBefore };
+    const required = [this.before?.probes, baseline?.probes?.[node.hostname]];
+    return {
+      node,
+      config,
+      peers: partnersOf(node, peers, baseline),
+      allocatableBefore,
+      lacksShortNames: required.some((each) => lacksShortNames(each)),
+    };
   }
 }

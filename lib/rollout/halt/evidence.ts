@@ -196,8 +196,11 @@ export function afterProbesPassed(
 export function withKnownProbes(baseline: Baseline, known: KnownProbes | undefined): Baseline {
   if (!known?.probes) return baseline;
   const probes = { ...baseline.probes };
-  for (const [hostname, types] of Object.entries(known.probes))
-    probes[hostname] = [...new Set([...(probes[hostname] ?? []), ...types])];
+  for (const [hostname, types] of Object.entries(known.probes)) {
+    // Only a node's first test can excuse its short names. A later one may follow a change.
+    const added = types.filter((type) => type !== "LacksShortNames" || !probes[hostname]);
+    probes[hostname] = [...new Set([...(probes[hostname] ?? []), ...added])];
+  }
   const failed = known.failedProbes ?? baseline.failedProbes;
   const stillFailed = Object.entries(failed ?? {}).map(([hostname, messages]) => {
     const isRequired = (type: string) => probes[hostname]?.includes(type as ConditionType);

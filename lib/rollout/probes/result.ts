@@ -95,6 +95,18 @@ const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]>
 export const isOptional = (type: ProbeType) =>
   type === "EgressWorks" || type === "ExternalNamesResolve";
 
+/** Whether a node's pods resolved only full names when its required probes were selected. */
+export const lacksShortNames = (required: readonly ConditionType[] = []): boolean =>
+  required.includes("LacksShortNames");
+
+/** Whether a pod has resolved a Service's full name, but not its short name. */
+export const failsOnlyShortName = (outcome: Outcome): boolean =>
+  outcome.kind === "failed" && outcome.reason === "ShortNameFailed";
+
+/** Lets a result pass if only the short name has failed. Returns any other result as it is. */
+export const excuseShortName = (result: ProbeResult): ProbeResult =>
+  failsOnlyShortName(result) ? { ...passed, hostname: result.hostname, type: result.type } : result;
+
 /** Groups results by their meaning. Being optional, not required or accepted overrules the table. */
 export function judge(
   results: readonly ProbeResult[],
