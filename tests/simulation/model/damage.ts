@@ -380,6 +380,12 @@ export class Damage {
     this.#report(`baseline: ${machine.hostname} ${verb} although ${part.name} is broken`);
   }
 
+  /** Whether another run of the unfinished rollout has changed a machine. */
+  wasChangedBefore(run: Run, machine: Machine): boolean {
+    const { changes = [] } = this.#rollout ?? {};
+    return changes.some((each) => each.machine === machine && each.process.run !== run);
+  }
+
   /** Whether a step gives a node nothing but what the rollout has taken from it. */
   onlyUndoes(machine: Machine, step: Step): boolean {
     const things = differencesOf(machine, step).filter(
