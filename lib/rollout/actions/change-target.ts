@@ -39,12 +39,18 @@ export interface ChangeTarget {
   readonly otherRepairs?: OtherRepairs;
 }
 
+/** What a run has yet to repair after a node. */
+export interface LaterRepairs {
+  /** The hostnames of the nodes that the `repair` step has yet to revert or fix. */
+  readonly next: readonly string[];
+  /** Whether a downgrade of Kubernetes follows that step. */
+  readonly precedesDowngrade: boolean;
+}
+
 /** The other nodes of the `repair` step. */
-export interface OtherRepairs {
+export interface OtherRepairs extends LaterRepairs {
   /** The nodes that come earlier in the step, and whose repair is a reboot or an upgrade. */
   readonly rebooted: readonly NodeRef[];
-  /** The hostnames of the nodes that the run has yet to revert or fix. */
-  readonly next: readonly string[];
   /** The nodes whose verdict is postponed. */
   readonly postponed: readonly NodeRef[];
 }

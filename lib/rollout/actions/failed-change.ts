@@ -95,7 +95,7 @@ async function findInterruptedUndo(context: Context, attempt: Attempt): Promise<
   const baseline = change && (await tryApi(context, readBaseline));
   if (!baseline || !onlyUndoes(baseline, change)) return undefined;
   const stoppedAt = attempt.hasBegun ? undefined : node.hostname;
-  const hasLaterNodes = Boolean(otherRepairs?.next.length);
+  const hasLaterNodes = Boolean(otherRepairs?.next.length || otherRepairs?.precedesDowngrade);
   return stoppedAt || hasLaterNodes ? { stoppedAt } : undefined;
 }
 

@@ -2,7 +2,6 @@
 
 import { haltingOnDamage } from "../gates/baseline/store-halt.ts";
 import type { Context } from "../model/context.ts";
-import { hostnamesOf } from "../model/declared.ts";
 import { trackNode } from "../model/events.ts";
 import type { ApprovedStep } from "../model/step.ts";
 import type { OtherRepairs } from "./change-target.ts";
@@ -60,11 +59,7 @@ export async function repairNodes(
     }
   };
 
-  // A downgrade of Kubernetes follows in a later step, and counts as a pending repair of the whole
-  // control plane. The postponed nodes are then verified by their own steps, after the downgrade.
-  const toDowngrade = approval.downgradesKubernetes
-    ? hostnamesOf(context.cluster.controlPlane)
-    : [];
+  const precedesDowngrade = approval.downgradesKubernetes;
   for (const [index, repair] of repairs.entries()) {
     if (repair === reinstalls[0]) await reinstallAll();
     // A repair without an impact, such as a mere verification, cannot fix another node's fault.
@@ -74,7 +69,8 @@ export async function repairNodes(
       .filter(({ impact }) => impact === "reboot" || impact === "upgrade");
     const otherRepairs = {
       rebooted: rebooted.map(({ node }) => node),
-      next: [...later.map(({ node }) => node.hostname), ...toDowngrade],
+      next: later.map(({ node }) => node.hostname),
+      precedesDowngrade,
       postponed: [...postponed].map(({ node }) => node),
     };
     const outcome = await track(repair, (tracked) =>
@@ -87,6 +83,8 @@ export async function repairNodes(
     finish(repair);
     if (later.length > 0) await verifyPostponed(otherRepairs);
   }
-  if (approval.downgradesKubernetes) postponed.forEach(finish);
-  else await verifyPostponed();
+  if (!precedesDowngrade) return verifyPostponed();
+  // A node that the downgrade may cure is verified by its own step, after the downgrade.
+  await verifyPostponed({ rebooted: [], next: [], postponed: [], precedesDowngrade });
+  postponed.forEach(finish);
 }

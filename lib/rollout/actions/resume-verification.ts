@@ -10,6 +10,7 @@ import { completeChange } from "../model/node-state.ts";
 import { repairScopeOf, stateIdOf } from "../model/skips.ts";
 import { waitFor } from "../model/wait.ts";
 import { withApi } from "../observe/kubernetes.ts";
+import type { LaterRepairs } from "./change-target.ts";
 import type { Expectation } from "./check-node.ts";
 import { metadataToApply } from "./node-metadata.ts";
 import { writeTransition } from "./pending-change.ts";
@@ -24,7 +25,7 @@ import { untilTimeout, type Verdict, type VerificationTiming, verifyNode } from 
  * @param options.peers - The declared nodes that are not paused.
  * @param options.persists - Whether to make the active config permanent first. A config that is
  *   still in try mode would otherwise revert during its verification.
- * @param options.repairedNext - Present if the verdict may be postponed (halt/postpone.ts).
+ * @param options.laterRepairs - Present if the verdict may be postponed (halt/postpone.ts).
  */
 export function resumeVerification(
   context: Context,
@@ -33,10 +34,10 @@ export function resumeVerification(
     readonly metadata?: NodeMetadata;
     readonly peers: readonly NodeRef[];
     readonly persists?: boolean;
-    readonly repairedNext?: readonly string[];
+    readonly laterRepairs?: LaterRepairs;
   } & Partial<VerificationTiming>,
 ): Promise<Verdict> {
-  const { metadata, peers, persists, repairedNext, ...ownTiming } = options;
+  const { metadata, peers, persists, laterRepairs, ...ownTiming } = options;
   // Until this process holds the lease, the change may belong to a run that is still making it.
   const request = {
     disruption: "verify",
@@ -59,7 +60,7 @@ export function resumeVerification(
       peers,
       baseline,
       metadata: metadataToApply(metadata, config),
-      repairedNext,
+      laterRepairs,
     };
     const timing = { ...untilTimeout, ...ownTiming };
     const listener = { beforeWrite: recheckLease };

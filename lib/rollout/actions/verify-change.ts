@@ -93,7 +93,7 @@ export async function verifyChange(
     return "passed";
   }
 
-  const repairedNext = isRollback ? undefined : target.otherRepairs?.next;
+  const laterRepairs = isRollback ? undefined : target.otherRepairs;
   const isUndo = baseline && rolloutChange && onlyUndoes(baseline, rolloutChange);
   const expected: Expectation = {
     config,
@@ -117,7 +117,7 @@ export async function verifyChange(
       change.type === "upgrade"
         ? change.isFollowedByEdit
         : isUndo && !isRollback && target.isUpgradedNext,
-    repairedNext,
+    laterRepairs,
   };
   const timing = isRollback ? rollbackTimingOf(attempt, baseline) : timingOf(attempt);
   return verifyNode(context, node, expected, timing, { ...listener, beforeWrite: confirmLease });

@@ -18,7 +18,7 @@ import {
 } from "../health/between-nodes.ts";
 import { keyOf, severitiesOf } from "../health/faults.ts";
 import { type Baseline, changedNodesIn } from "../model/baseline.ts";
-import { type Condition, isProbe } from "../model/conditions.ts";
+import { type Condition, failing, isProbe, renderingFaultsIn } from "../model/conditions.ts";
 import { onlyUndoes } from "./reverts.ts";
 
 /** A node that fails verification in the `repair` step. */
@@ -31,6 +31,8 @@ export interface FailingRepair {
   readonly wasUnverified: boolean;
   /** The hostnames of the nodes that the run has yet to revert or fix. */
   readonly repairedNext: readonly string[];
+  /** The hostnames of the nodes on which the run then downgrades Kubernetes. */
+  readonly downgradedNext?: readonly string[];
 }
 
 /**
@@ -39,9 +41,15 @@ export interface FailingRepair {
  * @param baseline - It includes the change that is being verified.
  */
 export function mayPostpone(baseline: Baseline, repair: FailingRepair): boolean {
-  const { hostname, faults, isAsBefore, wasUnverified, repairedNext } = repair;
+  const { hostname, faults, isAsBefore, wasUnverified } = repair;
   const { isUndo, earlierFaults } = describeLastChange(baseline, hostname);
-  const hasOtherSuspect = repairedNext.some((each) => changedNodesIn(baseline).includes(each));
+  // A node that is cut off can still render its pods, so no other node's repair cures that.
+  const hasBrokenPods = renderingFaultsIn(faults).some((fault) => !(keyOf(fault) in earlierFaults));
+  if (hasBrokenPods && !isUndo && !isAsBefore) return false;
+
+  const hasOtherSuspect = mayBeCuredBy(repair).some((each) =>
+    changedNodesIn(baseline).includes(each),
+  );
   const mayBeCutOff = mayComeFromOtherNode(faults);
   // A node that was already unverified keeps its edit, and is cut off. The edit may be harmless,
   // and may only have revealed a fault that another changed node causes.
@@ -61,6 +69,17 @@ export function mayPostpone(baseline: Baseline, repair: FailingRepair): boolean 
   // Failed probes are postponed even at the last node, where a failure would roll the repair back.
   if (faults.every(isProbe)) return true;
   return hasOtherSuspect && (isUndo || isAsBefore || mayBeCutOff);
+}
+
+/**
+ * Lists the nodes whose later repair may cure a node. A downgrade of Kubernetes waits for all of
+ * etcd's members, so it never reaches a node whose etcd fails.
+ */
+function mayBeCuredBy({ faults, repairedNext, downgradedNext = [] }: FailingRepair) {
+  const isEtcdDown = failing(faults).some(
+    (fault) => fault.subject.part === "etcd" && !isSingleFailedCheck(fault),
+  );
+  return isEtcdDown ? repairedNext : [...repairedNext, ...downgradedNext];
 }
 
 /**

@@ -53,6 +53,9 @@ const undo = { changes: [...edits, change("w2", "bad", "old")] };
 const undoAfterLoss = { ...undo, hasLostConnection: true };
 const { DNS, readiness, kubelet } = faults;
 const justFailed = { ...kubelet, reason: "JustFailed" };
+const etcd = nodeFault("w2", "ServiceHealthy", "etcd");
+const rendering = nodeFault("w2", "ControllerHealthy", "k8s.RenderConfigsStaticPodController");
+const beforeDowngrade = { isAsBefore: true, repairedNext: [], downgradedNext: ["w1"] };
 
 // biome-ignore format: a table
 test.each<[string, Partial<Baseline>, Partial<FailingRepair>, boolean]>([
@@ -66,6 +69,10 @@ test.each<[string, Partial<Baseline>, Partial<FailingRepair>, boolean]>([
   ["an unverified edit that is cut off", { changes: edits }, { faults: [readiness], wasUnverified: true }, true],
   ["an unverified edit with a fault of its own", { changes: edits }, { faults: [kubelet], wasUnverified: true }, false],
   ["an unverified undo that is cut off", undo, { faults: [readiness], wasUnverified: true }, false],
+  ["an unverified edit without etcd", { changes: edits }, { faults: [etcd], wasUnverified: true }, true],
+  ["that edit, if it also keeps the pods from being rendered", { changes: edits }, { faults: [etcd, rendering], wasUnverified: true }, false],
+  ["a NotReady node before a downgrade of Kubernetes", undo, { ...beforeDowngrade, faults: [readiness] }, true],
+  ["a node without etcd before that downgrade", undo, { ...beforeDowngrade, faults: [etcd] }, false],
   ["a node that is as before", { changes: [] }, { faults: [DNS], isAsBefore: true }, true],
   ["that node, if more than a probe fails", { changes: [] }, { faults: [DNS, readiness], isAsBefore: true }, false],
   ["an undo that another node's edit follows", { ...undoAfterLoss, changes: [...undo.changes, change("w3", "old", "bad")] }, { faults: [DNS] }, true],
