@@ -4,17 +4,36 @@ import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { basename, join } from "node:path";
 import type { Credentials } from "../clients/credentials.ts";
 import { prepareBackupDir } from "../config/backup-dir.ts";
+import { readArgument } from "../util/files.ts";
 import { assertNotCommitted } from "../util/git.ts";
 import { projectRoot } from "../util/paths.ts";
 import { sha256 } from "../util/strings.ts";
 import type { SnapshotStore } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
+import { parseRecord, type RestoreRecord } from "./model/restore-record.ts";
 
 /** The current time for a file's name, such as `20260131T120000Z`. */
 const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
 
 /** Identifies a cluster by its Talos CA, for a command that lacks the secrets and their ID. */
 export const keylessIdOf = ({ ca }: Credentials) => sha256(ca).slice(0, 8);
+
+/** The file that holds the progress of an unfinished restore. */
+export const restoreFileIn = (
+  folder: string,
+  { name, id }: Pick<ClusterSettings, "name" | "id">,
+): string => join(folder, `${name}-${id}.db.restoring`);
+
+/**
+ * Reads the progress of an unfinished restore, if there is one.
+ *
+ * @throws {UserError} If the file is committed, damaged, or of a newer format.
+ */
+export function readRestoreFile(path: string, root = projectRoot): RestoreRecord | undefined {
+  if (!existsSync(path)) return undefined;
+  assertNotCommitted(root, path);
+  return parseRecord(path, readArgument(path));
+}
 
 /**
  * Stores etcd snapshots as `<folder>/<name>-<ID>-<UTC time>-<label>.db`, and never deletes any.
@@ -64,6 +83,8 @@ export function snapshotsIn(
       }
       return path;
     },
+
+    bootsBeforeRestore: () => readRestoreFile(restoreFileIn(folder, { name, id }), root)?.bootIds,
 
     archive() {
       const files = list();

@@ -4,12 +4,12 @@
  */
 import { readFileSync } from "node:fs";
 import { z } from "zod";
-import { restoreFormat } from "../../lib/operations/restore/record.ts";
 import { appliedFormat } from "../../lib/operations/team/applied.ts";
 import { finishedFormat } from "../../lib/operations/team/follows.ts";
 import { leaseFormat } from "../../lib/rollout/gates/lease.ts";
 import { baselineFormat } from "../../lib/rollout/model/baseline.ts";
 import { recordFormat } from "../../lib/rollout/model/node-record.ts";
+import { restoreFormat } from "../../lib/rollout/model/restore-record.ts";
 import {
   requestFormat,
   resultFormat,

@@ -27,6 +27,8 @@ export interface SnapshotStore {
    * if there were no snapshots.
    */
   archive(): string | undefined;
+  /** The nodes' boot IDs from before an unfinished restore, by hostname, if there is one. */
+  bootsBeforeRestore(): Readonly<Record<string, string>> | undefined;
 }
 
 /**

@@ -96,6 +96,17 @@ test("a worker that loses its disk during a restore can be paused, as the stop a
   await expectSuccess(sim, sim.restore());
 });
 
+test("a run reports an unfinished restore until its workers have rebooted", async () => {
+  const sim = await clusterWithoutQuorum();
+  sim.before("reboot w1", () => sim.kill());
+  expect((await sim.restore()).outcome).toBe("killed");
+  expect((await sim.up()).planText).toMatch(/a restore is unfinished.* w1\b.*#restore-a-cluster/);
+
+  sim.powerCycle("w1");
+  sim.wait(120);
+  expect((await sim.up()).planText).not.toMatch(/a restore is unfinished.* w1\b/);
+});
+
 describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });

@@ -4,11 +4,6 @@ import { isDeepStrictEqual } from "node:util";
 import { rebootNodes, selectNodes } from "../../../lib/operations/reboot.ts";
 import { removeNode } from "../../../lib/operations/remove-node.ts";
 import { resetCluster } from "../../../lib/operations/reset.ts";
-import {
-  parseRecord,
-  type RestoreRecord,
-  restoreFormat,
-} from "../../../lib/operations/restore/record.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
 import type { VerifiedSnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
 import { type ClusterStatus, readStatus } from "../../../lib/operations/status.ts";
@@ -19,6 +14,11 @@ import { formatPlan, formatRefusals } from "../../../lib/rollout/format/plan.ts"
 import type { Context, Overrides } from "../../../lib/rollout/model/context.ts";
 import { type ClusterRef, type Declared, refOf } from "../../../lib/rollout/model/declared.ts";
 import type { Plan } from "../../../lib/rollout/model/plan.ts";
+import {
+  parseRecord,
+  type RestoreRecord,
+  restoreFormat,
+} from "../../../lib/rollout/model/restore-record.ts";
 import { type Approval, splitSettings } from "../../../lib/rollout/model/step.ts";
 import { consentNameOf } from "../../../lib/rollout/observe/data/loss.ts";
 import { observeRun } from "../../../lib/rollout/observe-run.ts";

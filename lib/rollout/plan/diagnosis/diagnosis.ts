@@ -55,6 +55,7 @@ export function diagnose(sources: PlanSources, actions: readonly Action[]): Find
     ...broken.flatMap((each) => findVolumeProblems(each, sources)),
     ...(outage ? [outage] : []),
     ...(symptoms && !etcdOutage ? findStoppedMembers(symptoms, baselineIn(observed)) : []),
+    ...findUnfinishedRestore(observed),
     ...findUndeclared(sources),
     ...working.flatMap((each) => findVolumeProblems(each, sources)),
     ...running.flatMap((each) => findNodeProblems(each, sources)),
@@ -185,6 +186,14 @@ export function explainSilence({ nodes }: Observed): Finding {
       ? "no node can be reached"
       : "the Kubernetes API and a part of the nodes cannot be reached";
   return warning(`${lead} (${abbreviate(seen, "; ")})`, ...bringBack(hostnamesOf(silent)));
+}
+
+/** Reports the workers whose kubelets miss every change, because etcd went back to a snapshot. */
+function findUnfinishedRestore({ api, staleWorkers = [] }: Observed): Finding[] {
+  // During an outage, a restore might start over instead of resuming. The outage has its own advice.
+  if (api.state !== "ready" || staleWorkers.length === 0) return [];
+  const message = `a restore is unfinished, and has not rebooted ${abbreviate(staleWorkers)}. A worker starts no new pod until it has been rebooted`;
+  return [warning(message, repair(`To finish it, see ${runbook.lostCluster}.`))];
 }
 
 /** Finds the etcd members and the Nodes that have no entry in the stack file. */
