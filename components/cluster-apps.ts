@@ -7,6 +7,7 @@ import {
   releaseKeyOf,
 } from "../lib/config/apps/types.ts";
 import type { OpenedStack } from "../lib/config/load.ts";
+import { namespacesOf } from "../lib/releases/edited-objects.ts";
 import type { ObservedFlux } from "../lib/releases/flux/observe.ts";
 import {
   type ObservedApps,
@@ -14,8 +15,10 @@ import {
   prerequisitesOf,
 } from "../lib/releases/observe.ts";
 import type { Corrections } from "../lib/releases/task.ts";
+import { objectsStepNameOf } from "../lib/rollout/plan/steps.ts";
 import { type AppAccess, HelmRelease, type HelmReleaseArgs } from "./helm-release.ts";
-import { manageObjects } from "./kubernetes-objects.ts";
+import { manageObjects, ObjectChanges } from "./kubernetes-objects.ts";
+import { awaitOutput } from "./program/await-output.ts";
 import { reportFlux } from "./program/flux.ts";
 import { Step } from "./step.ts";
 
@@ -44,26 +47,23 @@ export class ClusterApps extends pulumi.ComponentResource {
   readonly #args: ClusterAppsArgs;
   /** The resources that write releases and objects to the cluster. */
   readonly #writers: pulumi.Resource[] = [];
+  readonly #objectChanges: ObjectChanges;
 
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:ClusterApps", name, {}, opts);
     this.#args = args;
+    this.#objectChanges = new ObjectChanges(args.tracker);
     const { stack, rollout } = args;
     const { missingObjects } = args.observed;
     const { managed, createOnly } = prerequisitesOf(stack);
     const fluxNamespaces = createOnly.filter(({ kind }) => kind === "Namespace");
     const fluxManifests = createOnly.filter(({ kind }) => kind !== "Namespace");
-    const namespaces = stack.namespaces.map((metadata) => ({
-      apiVersion: "v1",
-      kind: "Namespace",
-      metadata,
-    }));
     const crdReleases = stack.releases.filter(({ lifecycle }) => lifecycle === "crds");
 
     // What the releases need. Each stage waits for all earlier ones.
     const stages: pulumi.Resource[] = [];
     stages.push(...this.#createOnce("flux-namespaces", fluxNamespaces, missingObjects, stages));
-    stages.push(...this.#manage(namespaces, stages));
+    stages.push(...this.#manage(namespacesOf(stack), stages));
     stages.push(...crdReleases.map((release) => this.#createRelease(release, [...stages])));
     stages.push(...this.#manage(managed, stages));
     stages.push(...this.#createOnce("flux-manifests", fluxManifests, missingObjects, stages));
@@ -78,10 +78,16 @@ export class ClusterApps extends pulumi.ComponentResource {
     this.registerOutputs(pulumi.runtime.isDryRun() ? {} : this.#reportFluxAtEnd());
   }
 
-  /** Lists the releases that this run has changed, once Pulumi's engine has dealt with them all. */
+  /**
+   * Lists the releases that this run has changed, and `manifests` if it has changed any object, once
+   * Pulumi's engine has dealt with them all.
+   */
   async listChanged(): Promise<string[]> {
     const changed = await Promise.all([...this.releases.values()].map((each) => each.hasChanged));
-    return [...this.releases.keys()].filter((_, index) => changed[index]);
+    // A resource gets its URN when its operation has finished, also in a preview.
+    await Promise.all(this.#writers.map(({ urn }) => awaitOutput(urn)));
+    const releases = [...this.releases.keys()].filter((_, index) => changed[index]);
+    return this.#objectChanges.hasAny ? [...releases, "manifests"] : releases;
   }
 
   /**
@@ -138,7 +144,7 @@ export class ClusterApps extends pulumi.ComponentResource {
 
     const objects = objectsAfterRelease(stack, key);
     if (release.lifecycle === "managed") {
-      this.#manage(objects, [component], { wait: true });
+      rollout.register(objectsStepNameOf(key), this.#manage(objects, [component], { wait: true }));
     } else {
       const missing = observed?.lifecycle === "managed" ? [] : observed?.missingObjects;
       this.#createOnce(`${key}-after`, objects, missing, [component]);
@@ -154,7 +160,13 @@ export class ClusterApps extends pulumi.ComponentResource {
   ): pulumi.Resource[] {
     const { kubeconfig } = this.#args.access;
     const resources = manageObjects(
-      { objects, wait, kubeconfig, repository: this.#args.stack.repository },
+      {
+        objects,
+        wait,
+        kubeconfig,
+        repository: this.#args.stack.repository,
+        changes: this.#objectChanges,
+      },
       { parent: this, dependsOn: after },
     );
     this.#writers.push(...resources);

@@ -8,6 +8,7 @@ import { isCrd } from "../lib/releases/objects.ts";
 import { markPrivateTexts } from "./private-texts.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { throwForPulumi } from "./program/log.ts";
+import type { ReleaseTracker } from "./program/releases.ts";
 
 /** The arguments of {@link manageObjects}. */
 interface ObjectsArgs {
@@ -18,7 +19,35 @@ interface ObjectsArgs {
   readonly kubeconfig: pulumi.Input<string>;
   /** What git has of the user's files. Any other data of a ConfigMap is encrypted. */
   readonly repository?: RepositoryTexts;
+  readonly changes: ObjectChanges;
 }
+
+/** Makes the changes of objects a part of the rollout. Only Pulumi's engine knows which change. */
+export class ObjectChanges {
+  /** Whether this run has to verify an object. A preview assumes that of any write. */
+  hasAny = false;
+  readonly #tracker: ReleaseTracker;
+  /** The only hook of an object that runs in a preview. */
+  readonly previewHook = new pulumi.ResourceHook(
+    "objects-change",
+    () => {
+      this.hasAny ||= pulumi.runtime.isDryRun();
+    },
+    { onDryRun: true },
+  );
+
+  constructor(tracker: ReleaseTracker) {
+    this.#tracker = tracker;
+  }
+
+  /** Call it right before the provider writes an object. */
+  async begin(object: KubernetesObject, operation: "create" | "update"): Promise<void> {
+    if (await this.#tracker.beginObject(object, operation).catch(throwForPulumi))
+      this.hasAny = true;
+  }
+}
+
+type Access = Omit<ObjectsArgs, "objects" | "wait">;
 
 /**
  * Creates a resource for each Kubernetes object. Pulumi updates them, but never deletes them.
@@ -28,10 +57,9 @@ interface ObjectsArgs {
  * columns.
  */
 export function manageObjects(
-  { objects, wait, kubeconfig, repository }: ObjectsArgs,
+  { objects, wait, ...access }: ObjectsArgs,
   { parent, dependsOn }: { parent: pulumi.Resource; dependsOn: readonly pulumi.Resource[] },
 ): pulumi.Resource[] {
-  const access = { kubeconfig, repository };
   const definitions = objects
     .filter(isCrd)
     .map(
@@ -57,14 +85,30 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
   return { ...object, metadata: { ...object.metadata, annotations } };
 }
 
-/** Returns a hook that stops an update from deleting fields that the manifest never declared. */
-function keepFieldsHook(object: KubernetesObject, kubeconfig: pulumi.Input<string>) {
-  const keep = async () => {
+/**
+ * Returns the hooks that add an object to the baseline before it is written. They also stop an
+ * update from deleting fields that the manifest never declared.
+ */
+function hooksOf(
+  object: KubernetesObject,
+  { kubeconfig, changes }: Access,
+): pulumi.ResourceHookBinding {
+  const prepareUpdate = async () => {
+    await changes.begin(object, "update");
     const context = connectApps(await awaitOutput(pulumi.output(kubeconfig)));
     const manager = object.metadata.annotations?.["pulumi.com/patchFieldManager"];
     await keepUndeclaredFields(context, object, manager).catch(throwForPulumi);
   };
-  return new pulumi.ResourceHook(`${identityOf(object)}-before-update`, keep, { onDryRun: false });
+  const before = (operation: string, prepare: () => Promise<void>) => [
+    changes.previewHook,
+    new pulumi.ResourceHook(`${identityOf(object)}-before-${operation}`, prepare, {
+      onDryRun: false,
+    }),
+  ];
+  return {
+    beforeCreate: before("create", () => changes.begin(object, "create")),
+    beforeUpdate: before("update", prepareUpdate),
+  };
 }
 
 /** The fields that can hold an object's content, whether or not its manifest declares them. */
@@ -87,23 +131,19 @@ function secretOutputsOf(object: KubernetesObject): string[] {
  * provider's SDK would use.
  */
 class ApiObject extends pulumi.CustomResource {
-  constructor(
-    object: KubernetesObject,
-    { kubeconfig, repository }: Pick<ObjectsArgs, "kubeconfig" | "repository">,
-    options: pulumi.CustomResourceOptions,
-  ) {
+  constructor(object: KubernetesObject, access: Access, options: pulumi.CustomResourceOptions) {
     const group = object.apiVersion.includes("/") ? object.apiVersion : `core/${object.apiVersion}`;
     const secret = object.kind === "Secret" ? ["data", "stringData"] : [];
     const inputs = Object.entries(object).map(([key, value]) => {
       if (secret.includes(key)) return [key, pulumi.secret(value)];
       const isData = key === "data" || key === "binaryData";
-      return [key, isData ? markPrivateTexts(value, repository) : value];
+      return [key, isData ? markPrivateTexts(value, access.repository) : value];
     });
     const name = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
     super(`kubernetes:${group}:${object.kind}`, name, Object.fromEntries(inputs), {
       ...options,
       retainOnDelete: true,
-      hooks: { beforeUpdate: [keepFieldsHook(object, kubeconfig)] },
+      hooks: hooksOf(object, access),
       // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.
       // A real change of the namespace changes the resource's name.
       ignoreChanges: ["metadata.namespace"],

@@ -17,8 +17,9 @@
  * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
  * wait only for the schematics and secrets, except that workers keep to `maxUnavailableWorkers`.
  *
- * No node is Ready without a CNI, so in a new cluster `ready` waits for the CNI. A release that may
- * end a halt, or repair the CNI, precedes `repair`. `ReleaseOrder` lists all variants.
+ * No node is Ready without a CNI, so in a new cluster `ready` waits for the CNI. If the nodes of a
+ * healthy cluster change, the manifests wait for `ready` too. An app that may end a halt, or repair
+ * the CNI, precedes `repair`. `ReleaseOrder` lists all variants.
  *
  * The user's provider (`cluster.provider`) waits for the same resources as the other releases. If
  * the stack has no CNI, the user's resources may install a CNI, so the provider waits only for what

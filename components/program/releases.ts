@@ -1,39 +1,86 @@
 /** Makes the changes of Pulumi's Kubernetes provider a part of the rollout, and of its summary. */
 
-import { type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
+import {
+  identityOf,
+  type KubernetesObject,
+  type Release,
+  releaseKeyOf,
+} from "../../lib/config/apps/types.ts";
 import { connectToObserve, type PlannedStack } from "../../lib/operations/plan-stack.ts";
+import { hasEffect } from "../../lib/releases/edited-objects.ts";
+import { beginObjects } from "../../lib/rollout/actions/objects.ts";
 import { beginRelease } from "../../lib/rollout/actions/release.ts";
 import type { Context } from "../../lib/rollout/model/context.ts";
-import type { Failure } from "../../lib/rollout/model/events.ts";
+import { type Failure, failureOf } from "../../lib/rollout/model/events.ts";
+import { createsCluster } from "../../lib/rollout/model/plan.ts";
+import { tryApi } from "../../lib/rollout/observe/kubernetes.ts";
 import { openSharedJournal } from "../../lib/rollout/progress/journal.ts";
 import { withoutOutput } from "../../lib/rollout/progress/run.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { showStatus } from "./log.ts";
 
-/** What the hooks of a managed release call during an update. */
+/** What the hooks of managed releases and objects call during an update. */
 export interface ReleaseTracker {
   /** Adds a release to the baseline. Call it right before Helm changes the release. */
   begin(release: Release, operation: "create" | "update"): Promise<void>;
   fail(release: Release, failure: Failure): void;
+  /**
+   * Adds an object to the baseline. Call it right before the provider writes the object.
+   *
+   * @returns False if there is nothing to verify: the cluster is new, or the write has no effect.
+   */
+  beginObject(object: KubernetesObject, operation: "create" | "update"): Promise<boolean>;
 }
 
-/** Creates the tracker for one run. It contacts the cluster only if a release changes. */
+/** Creates the tracker for one run. It contacts the cluster only if an app changes. */
 export function trackReleases(planned: PlannedStack): ReleaseTracker {
   const { stack, declared } = planned;
-  const contextFor = (release: string): Context => {
+  const contextFor = (release?: string): Context => {
     const context = connectToObserve(stack, { log: showStatus });
     const journal = openSharedJournal(projectRoot, declared.cluster);
     return journal ? withoutOutput(context, journal, { release }) : context;
   };
   // Releases take turns, so that no release changes while the baseline is being taken for another.
   let turn = Promise.resolve();
+  const begun: string[] = [];
+  let ofObjects: Context | undefined;
+  // The objects that wait for a turn share it, so that hundreds of them cost only a few writes.
+  let waiting: { readonly names: string[]; readonly recorded: Promise<void> } | undefined;
+  const queueObjects = (context: Context) => {
+    const names: string[] = [];
+    turn = turn.then(async () => {
+      waiting = undefined;
+      await beginObjects(context, declared, names).catch((error) => {
+        context.report({ type: "failed", failure: failureOf(error) });
+        throw error;
+      });
+      begun.push(...names);
+    });
+    return { names, recorded: turn };
+  };
 
   return {
     begin(release, operation) {
       const name = releaseKeyOf(release);
       const change = { name, version: release.version, isInstall: operation === "create" };
-      turn = turn.then(() => beginRelease(contextFor(name), planned, change));
+      turn = turn.then(async () => {
+        await beginRelease(contextFor(name), planned, change, begun);
+        begun.push(name);
+      });
       return turn;
+    },
+    async beginObject(object, operation) {
+      if (createsCluster(planned.plan.work)) return false;
+      ofObjects ??= contextFor();
+      // Pulumi also "creates" an object that it only adopts.
+      const isIdle =
+        operation === "create" &&
+        (await tryApi(ofObjects, (api) => hasEffect(api, object))) === false;
+      if (isIdle) return false;
+      waiting ??= queueObjects(ofObjects);
+      waiting.names.push(identityOf(object));
+      await waiting.recorded;
+      return true;
     },
     fail(release, failure) {
       const name = releaseKeyOf(release);

@@ -4,6 +4,7 @@
  */
 
 import type { Pod } from "../../clients/kubernetes/types.ts";
+import { isObjectName } from "../../util/object-names.ts";
 import { removePod } from "../gates/drain.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
 import {
@@ -13,7 +14,7 @@ import {
   type ReleaseWorkload,
   type WorkloadProgress,
 } from "../health/release.ts";
-import { type Baseline, emptyBaseline, hasChangedRelease } from "../model/baseline.ts";
+import { type Baseline, emptyBaseline, hasChangedRelease, releasesIn } from "../model/baseline.ts";
 import { messagesOf, retryUnlessMet } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef, ReleaseSpec } from "../model/declared.ts";
@@ -134,11 +135,14 @@ async function notReadyError(
     silent.length === 0 &&
     failed.every(({ pods }) => pods.some(isStarting) && pods.every(isStartingOrHealthy));
   const wasFailing = failed.every((each) => hadFailed(each, baseline));
+  const limit = isObjectName(name) ? "phoebe:nodeTimeout" : "timeout in its release.yaml";
+  // A changed object, such as a ConfigMap, may be the cause too.
+  const suspects = [...new Set([name, ...releasesIn(baseline).filter(isObjectName)])];
   const remedies: (Remedy | false)[] = [
-    mayBeSlow && { action: "wait", limit: "timeout in its release.yaml" },
+    mayBeSlow && { action: "wait", limit },
     silent.length > 0 && ({ action: "bring-back", hostnames: silent } as const),
     wasFailing && repairOldFailure,
-    !wasFailing && hasChangedRelease(baseline) && undoReleases([name], context.overrides.allow),
+    !wasFailing && hasChangedRelease(baseline) && undoReleases(suspects, context.overrides.allow),
     { action: "fix" },
     ...allowFaults(faults, context.overrides.allow),
   ];

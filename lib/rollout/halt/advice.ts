@@ -9,6 +9,7 @@ import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions
 import { roleIn } from "../../machine-config/parse.ts";
 import { type EtcdData, wayBackOf } from "../../machine-config/way-back.ts";
 import { commandLine } from "../../util/command-line.ts";
+import { isObjectName } from "../../util/object-names.ts";
 import { abbreviate } from "../../util/strings.ts";
 import {
   findIncompatibility,
@@ -247,6 +248,16 @@ export function goBackRemediesOf(
 function changesConfigOrSchematic({ kind, replaced, set }: RecordedChange): boolean {
   const schematicOf = ([id = ""]: readonly string[]) => parseImageId(id).schematicId;
   return kind === "config" || (kind === "upgrade" && schematicOf(replaced) !== schematicOf(set));
+}
+
+/** Adds to the advice to undo an edit the objects that the edit has created. */
+export function withNewObjects(baseline: Baseline | undefined, remedy: Remedy): Remedy {
+  if (remedy.action !== "go-back") return remedy;
+  const newObjects = (baseline?.releases ?? [])
+    .filter(({ name, templates }) => isObjectName(name) && templates.length === 0)
+    .map(({ name }) => name)
+    .filter((name) => remedy.releases?.includes(name));
+  return newObjects.length > 0 ? { ...remedy, newObjects } : remedy;
 }
 
 // Advice for special cases

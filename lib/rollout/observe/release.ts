@@ -5,7 +5,13 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { parseRendered } from "../../config/apps/rendered.ts";
 import type { ReleaseWorkload } from "../health/release.ts";
-import { type Controller, controllerKinds, ownerOf, releaseOf } from "../health/workloads.ts";
+import {
+  type Controller,
+  controllerKinds,
+  namespacedNameOf,
+  ownerOf,
+  releaseOf,
+} from "../health/workloads.ts";
 import type { ReadContext } from "../model/context.ts";
 import { listItems, listNodes, withApi } from "./kubernetes.ts";
 
@@ -31,7 +37,7 @@ type Workload = Pick<ReleaseWorkload, "kind" | "object">;
 /**
  * Lists a release's workloads with their pods.
  *
- * @param release - `<namespace>/<release>`.
+ * @param release - `<namespace>/<release>`, or the name of one workload (util/object-names.ts).
  * @throws {ClientError} If a request fails.
  */
 export async function listReleaseWorkloads(
@@ -39,7 +45,10 @@ export async function listReleaseWorkloads(
   release: string,
 ): Promise<ReleaseWorkload[]> {
   const all = await listControllers(api, "/apis/apps/v1");
-  const own = all.filter(({ object }) => releaseOf(object) === release);
+  const own = all.filter(
+    ({ kind, object }) =>
+      releaseOf(object) === release || `${kind}.apps/${namespacedNameOf(object)}` === release,
+  );
   const workloads = [...own, ...(await selectInOtherNamespaces(api, release, all))];
   const byNamespace = Map.groupBy(workloads, ({ object }) => object.metadata.namespace ?? "");
   const lists = await Promise.all([...byNamespace].map((group) => withPods(api, ...group)));

@@ -45,10 +45,20 @@ export interface PlanSources {
   };
   /** The releases that have an edit which Helm has not tried yet, as `<namespace>/<release>`. */
   readonly editedReleases?: readonly string[];
+  /** The managed objects that are new or edited. Only read during an unfinished rollout. */
+  readonly editedObjects?: readonly EditedObject[];
   /** Those of `Declared.apps` that Pulumi keeps up to date, and that are not in the cluster. */
   readonly absentApps?: readonly string[];
   /** The steps in Pulumi's state, which only the end of a preview can read. */
   readonly record?: readonly RecordedStep[];
+}
+
+/** A Kubernetes object that differs from its file. */
+export interface EditedObject {
+  /** In the form of util/object-names.ts. */
+  readonly name: string;
+  /** The release that the object follows, if it is in an `after/` folder. */
+  readonly release?: string;
 }
 
 /** The facts that are costly to read. A field is absent if it was not needed, or got no answer. */

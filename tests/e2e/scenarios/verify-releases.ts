@@ -1,4 +1,4 @@
-/** A change of a release is planned and verified, and a change by hand is noticed. */
+/** A change of a release or a manifest is planned and verified, and a change by hand is noticed. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
@@ -56,6 +56,25 @@ export async function verifyReleases(lab: Lab): Promise<void> {
       /missing from the cluster: release kube-system\/coredns, Secret\/kube-system\/login/,
     );
     await lab.expectHealthy();
+  });
+
+  await step("a manifest that breaks DNS fails every run, until it is undone", async () => {
+    const corefile = await lab.kubectl(
+      "get",
+      "configmap/coredns",
+      "--namespace=kube-system",
+      "--output=jsonpath={.data.Corefile}",
+    );
+    const declare = (Corefile: string) => {
+      const object = { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "coredns" } };
+      lab.write(`${folder}/after/corefile.yaml`, JSON.stringify({ ...object, data: { Corefile } }));
+    };
+    const halt = /change\s+of\s+ConfigMap\/kube-system\/coredns.*cannot\s+resolve\s+names/s;
+    declare(corefile.replaceAll("cluster.local", "cluster.lcoal"));
+    expect(await lab.expectUpFails()).toMatch(halt);
+    expect(await lab.expectUpFails()).toMatch(halt);
+    declare(corefile);
+    await lab.up();
   });
   lab.remove(folder);
 }

@@ -156,6 +156,16 @@ describe("the order", () => {
     expectChain("w3-apply", "ready", "kube-system/cilium", "web/site");
   });
 
+  test.each<[ReleaseOrder, string[]]>([
+    ["after nodes", ["w3-apply", "ready", "web", "s", "finish"]],
+    ["before nodes", ["web", "s", "repair", "finish"]],
+    ["CNI before nodes", ["web", "repair", "w3-apply", "s", "finish"]],
+  ])("in the order %s, no object changes beside a node", async (order, chain) => {
+    onTestFinished(() => register());
+    await register(observedCluster("w1"), undefined, order);
+    expectChain(...chain);
+  });
+
   test("a release's objects, the next release and the last step wait until it is ready", () => {
     expectChain(
       "kube-system/cilium",
@@ -245,7 +255,8 @@ describe("the rollout's steps have the order and the inputs that the simulation 
     const waitsInSimulation = (later: string, earlier: string): boolean =>
       later === earlier || !!simulated.get(later)?.some((name) => waitsInSimulation(name, earlier));
     const steps = stepsOf(declare(stack), planned, "").filter((step) => "input" in step);
-    const ordered = [...simulated.keys()].filter((name) => name !== "manifests");
+    // The steps of objects have no resource of their own.
+    const ordered = [...simulated.keys()].filter((name) => !/^manifests$|\/after$/.test(name));
     const orderBy = (waits: typeof waitsFor) =>
       ordered.map((later) => [later, ordered.filter((earlier) => waits(later, earlier))]);
 
@@ -259,6 +270,12 @@ describe("the rollout's steps have the order and the inputs that the simulation 
 test("the hooks that prepare a Helm release do not run in a preview", () => {
   for (const operation of ["create", "update"])
     expect(hooks.get(`web/site-before-${operation}`)).toEqual({ onDryRun: false });
+});
+
+test("the hooks that add an object to the baseline do not run in a preview", () => {
+  for (const operation of ["create", "update"])
+    expect(hooks.get(`Secret/s-before-${operation}`)).toEqual({ onDryRun: false });
+  expect(hooks.get("objects-change")).toEqual({ onDryRun: true });
 });
 
 test("the hook that says why a release cannot be adopted also runs in a preview", async () => {

@@ -6,6 +6,9 @@ import type { Json } from "./machine-config.ts";
 export interface LoadBalancer {
   name: string;
   ip: string | undefined;
+  /** The release that has created it, and when. */
+  release?: string;
+  createdAt?: number;
   isLocal?: boolean;
   /** The default is port 80. */
   ports?: number[];
@@ -30,8 +33,13 @@ export function readLoadBalancers(all: readonly LoadBalancer[], path: string, no
   return { items: [lease("apiserver-c1", now - 5), ...announcements] };
 }
 
-const asService = ({ name, ip, isLocal, ports = [80] }: LoadBalancer) => ({
-  metadata: { namespace: "apps", name },
+const asService = ({ name, ip, isLocal, ports = [80], release, createdAt = 0 }: LoadBalancer) => ({
+  metadata: {
+    namespace: "apps",
+    name,
+    creationTimestamp: new Date(createdAt * 1000).toISOString(),
+    ...(release && { annotations: { "meta.helm.sh/release-name": release } }),
+  },
   spec: {
     type: "LoadBalancer",
     selector: { app: name },

@@ -37,8 +37,9 @@ export class Manifests {
     this.#cluster = cluster;
   }
 
-  /** Answers a read that only the update of manifests makes. Undefined for any other. */
+  /** Answers a read that only a change of manifests makes. Undefined for any other. */
   read(path: string): Json {
+    if (path === "/apis/apps") return { versions: [{ groupVersion: "apps/v1" }] };
     if (resources[path]) return { resources: resources[path] };
     if (/^\/apis\/apps\/v1\/namespaces\/kube-system\/\w+$/.test(path)) return { items: [] };
     if (path === "/api/v1/namespaces/kube-system/pods") return { items: [] };

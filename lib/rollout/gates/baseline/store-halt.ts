@@ -4,6 +4,7 @@ import { RetryableError } from "../../../util/errors.ts";
 import {
   adviseAwaitedConfig,
   adviseWhileNodesDiffer,
+  withNewObjects,
   withoutRepeatedUndo,
 } from "../../halt/advice.ts";
 import { isHalt, mayHaveBroken, nodesOfHalt, suspectsOf } from "../../halt/halt.ts";
@@ -57,7 +58,7 @@ export async function haltingOnDamage<T>(
     const remedies = [
       ...withoutRepeatedUndo(context, baseline, advised),
       ...adviseWhileNodesDiffer(context, scope.lastNode, advised),
-    ];
+    ].map((remedy) => withNewObjects(baseline, remedy));
     throw new StopError({
       ...advised,
       remedies,

@@ -1,0 +1,65 @@
+/** Finds out whether the objects that Pulumi keeps up to date differ from their files. */
+
+import pMap from "p-map";
+import { findCollection, pathIn } from "../clients/kubernetes/discovery.ts";
+import {
+  type Apps,
+  identityOf,
+  type KubernetesObject,
+  releaseKeyOf,
+} from "../config/apps/types.ts";
+import { orUnknown } from "../rollout/model/wait.ts";
+import { contentDigestOf, type ServedObject } from "../rollout/observe/objects.ts";
+import type { EditedObject } from "../rollout/plan/sources.ts";
+import { type AppsApi, appFieldManager } from "./api.ts";
+import { objectsAfterRelease, prerequisitesOf } from "./observe.ts";
+
+/**
+ * Whether applying an object could affect anything that runs, according to a dry run. That is not
+ * the case if the object already is as declared, or is a new Namespace, which is empty.
+ *
+ * @throws {ClientError} If a request fails, or the API server rejects the object.
+ */
+export async function hasEffect(api: AppsApi, object: KubernetesObject): Promise<boolean> {
+  const collection = await findCollection(api, object);
+  const path = collection && pathIn(collection, object);
+  const live = path && (await api.find<ServedObject>(path, { verbatim: true }));
+  if (!live) return object.apiVersion !== "v1" || object.kind !== "Namespace";
+
+  const manager = object.metadata.annotations?.["pulumi.com/patchFieldManager"] ?? appFieldManager;
+  const query = `dryRun=All&force=true&fieldManager=${encodeURIComponent(manager)}`;
+  const applied = await api.request<ServedObject>(`${path}?${query}`, {
+    method: "PATCH",
+    patchType: "apply-patch+yaml",
+    body: object,
+    verbatim: true,
+  });
+  return contentDigestOf(applied) !== contentDigestOf(live);
+}
+
+/** Lists the managed objects that are known to be new or edited. It changes nothing. */
+export async function findEditedObjects(
+  api: AppsApi,
+  stack: Pick<Apps, "releases" | "manifests" | "namespaces">,
+): Promise<EditedObject[]> {
+  const first = [...namespacesOf(stack), ...prerequisitesOf(stack).managed];
+  const managed = stack.releases.filter(({ lifecycle }) => lifecycle === "managed");
+  const declared = [
+    ...first.map((object) => ({ object, release: undefined })),
+    ...managed
+      .map(releaseKeyOf)
+      .flatMap((release) =>
+        objectsAfterRelease(stack, release).map((object) => ({ object, release })),
+      ),
+  ];
+  const isEdited = await pMap(declared, ({ object }) => orUnknown(hasEffect(api, object)), {
+    concurrency: 8,
+  });
+  return declared
+    .filter((_, index) => isEdited[index])
+    .map(({ object, release }) => ({ name: identityOf(object), release }));
+}
+
+/** Returns the declared namespaces as objects. */
+export const namespacesOf = ({ namespaces }: Pick<Apps, "namespaces">): KubernetesObject[] =>
+  namespaces.map((metadata) => ({ apiVersion: "v1", kind: "Namespace", metadata }));

@@ -1,0 +1,75 @@
+/**
+ * The change of the plain Kubernetes objects that Pulumi keeps up to date. It has the stages of a
+ * release's change (release.ts): `beginObjects` adds the objects to the baseline, Pulumi's provider
+ * writes them, and `finishRun` verifies the cluster.
+ */
+
+import pMap from "p-map";
+import { UserError } from "../../util/errors.ts";
+import { isWorkloadName } from "../../util/object-names.ts";
+import { abbreviate } from "../../util/strings.ts";
+import { recordObjects } from "../gates/baseline/objects.ts";
+import { withReleaseLease } from "../gates/lease.ts";
+import { describeBeforeChange } from "../health/release.ts";
+import { type ChangedRelease, releasesIn } from "../model/baseline.ts";
+import { type Context, rememberDisruption } from "../model/context.ts";
+import type { Declared } from "../model/declared.ts";
+import { warn } from "../model/events.ts";
+import { tryApi, withApi } from "../observe/kubernetes.ts";
+import { readContentDigest } from "../observe/objects.ts";
+import { readBaseline } from "../observe/read-baseline.ts";
+import { readRelease } from "../observe/release.ts";
+
+/**
+ * Records that Pulumi is about to create or update objects in a running cluster, and what worked
+ * until then. It never halts, because the change may be the fix.
+ *
+ * @param names - In the form of util/object-names.ts.
+ */
+export async function beginObjects(
+  context: Context,
+  { nodes }: Declared,
+  names: readonly string[],
+): Promise<void> {
+  const peers = nodes.filter(({ paused }) => !paused);
+  const record = async () => {
+    const objects = await pMap(names, (name) => describe(context, name), { concurrency: 8 });
+    await recordObjects(context, peers, await withApi(context, readBaseline), objects);
+    return { handsOver: false };
+  };
+  const recorded = releasesIn(await withApi(context, readBaseline));
+  try {
+    // The lease keeps nodes from changing while the baseline is taken. Later, this process may be
+    // holding the lease for a release, and must not give it up.
+    await (recorded.length === 0 ? withReleaseLease(context, "manifests", record) : record());
+  } catch (error) {
+    // An admission policy that refuses the baseline's update must not keep its own undo out.
+    const areRecorded = names.every((name) => recorded.includes(name));
+    if (!areRecorded || !(error instanceof UserError) || context.signal.aborted) throw error;
+    warn(context, { text: `could not record the new change of ${abbreviate(names)}` });
+  }
+  rememberDisruption(context);
+}
+
+/** Describes an object right before its change, for the baseline. */
+async function describe(context: Context, name: string): Promise<ChangedRelease> {
+  // A conversion webhook may be down. The object then counts as neither new nor undone.
+  const digests = (await readDigests(context, name)) ?? ["unknown"];
+  if (!isWorkloadName(name)) return { name, templates: digests };
+  const { workloads, ...scope } = await readRelease(context, name);
+  const { templates, faults } = describeBeforeChange(name, workloads, scope);
+  return { name, templates: [...digests, ...templates], faults };
+}
+
+/** Returns an object's digest, or none if it does not exist. Undefined if it cannot be read. */
+const readDigests = (context: Context, name: string): Promise<string[] | undefined> =>
+  tryApi(context, async (api) => [(await readContentDigest(api, name)) ?? []].flat());
+
+/** Whether an object is as it was before the rollout. A new object has to be gone. */
+export async function isObjectUndone(
+  context: Context,
+  { name, templates }: ChangedRelease,
+): Promise<boolean> {
+  const digests = await readDigests(context, name);
+  return digests !== undefined && digests[0] === templates[0];
+}
