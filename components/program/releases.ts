@@ -42,7 +42,6 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
   };
   // Releases take turns, so that no release changes while the baseline is being taken for another.
   let turn = Promise.resolve();
-  const begun: string[] = [];
   let ofObjects: Context | undefined;
   // The objects that wait for a turn share it, so that hundreds of them cost only a few writes.
   let waiting: { readonly names: string[]; readonly recorded: Promise<void> } | undefined;
@@ -54,7 +53,6 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
         context.report({ type: "failed", failure: failureOf(error) });
         throw error;
       });
-      begun.push(...names);
     });
     return { names, recorded: turn };
   };
@@ -63,10 +61,7 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
     begin(release, operation) {
       const name = releaseKeyOf(release);
       const change = { name, version: release.version, isInstall: operation === "create" };
-      turn = turn.then(async () => {
-        await beginRelease(contextFor(name), planned, change, begun);
-        begun.push(name);
-      });
+      turn = turn.then(() => beginRelease(contextFor(name), planned, change));
       return turn;
     },
     async beginObject(object, operation) {

@@ -7,6 +7,7 @@ import type { OpenedStack } from "../config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
 import { areFilesUntrusted } from "../config/secrets/command.ts";
 import { connectApps } from "../releases/connect.ts";
+import { findEditedObjects } from "../releases/edited-objects.ts";
 import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
 import {
   absentApps,
@@ -18,7 +19,7 @@ import {
 import { planReleases } from "../releases/plan.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
-import { isNewCluster } from "../rollout/observe/observe.ts";
+import { baselineIn, isNewCluster } from "../rollout/observe/observe.ts";
 import { findOutdatedKubernetes } from "../rollout/observe/running.ts";
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
@@ -78,11 +79,15 @@ export async function planStack(
   const { observed } = nodes;
   const { api } = observed;
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
-  const [apps, flux, runningSchematics, absentObjects = []] = await Promise.all([
+  // An edited object may be the fix for an unfinished rollout. Only a dry run shows the edit.
+  const mayDryRun = mode === "up" || (mode === "preview" && !areFilesUntrusted());
+  const needsEdits = mayDryRun && baselineIn(observed) !== undefined;
+  const [apps, flux, runningSchematics, absentObjects = [], editedObjects] = await Promise.all([
     isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
     client && observeFlux(client, stack, context.clusterClock.now()),
     findRunningSchematics(stack, observed),
     client && findAbsentObjects(client, stack),
+    client && needsEdits ? findEditedObjects(client, stack) : undefined,
   ]);
   const warnings = [...apps.warnings, ...(flux?.warnings ?? [])];
   const absentReleases = [...apps.releases]
@@ -98,6 +103,7 @@ export async function planStack(
     apps: { ...apps, warnings },
     releases,
     editedReleases: listEdited(apps),
+    editedObjects,
     absentApps: [...absentReleases, ...absentObjects],
   };
   return { ...sources, plan: plan(sources), stack, flux };

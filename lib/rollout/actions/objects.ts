@@ -2,13 +2,16 @@
  * The change of the plain Kubernetes objects that Pulumi keeps up to date. It has the stages of a
  * release's change (release.ts): `beginObjects` adds the objects to the baseline, Pulumi's provider
  * writes them, and `finishRun` verifies the cluster.
+ *
+ * An object has an entry in the baseline's `releases`. The entry's `templates` begin with a digest
+ * of the object before its first change, and are empty if the object did not exist.
  */
 
 import pMap from "p-map";
 import { UserError } from "../../util/errors.ts";
 import { isWorkloadName } from "../../util/object-names.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { recordObjects } from "../gates/baseline/objects.ts";
+import { recordReleases } from "../gates/baseline/gate.ts";
 import { withReleaseLease } from "../gates/lease.ts";
 import { describeBeforeChange } from "../health/release.ts";
 import { type ChangedRelease, releasesIn } from "../model/baseline.ts";
@@ -34,7 +37,7 @@ export async function beginObjects(
   const peers = nodes.filter(({ paused }) => !paused);
   const record = async () => {
     const objects = await pMap(names, (name) => describe(context, name), { concurrency: 8 });
-    await recordObjects(context, peers, await withApi(context, readBaseline), objects);
+    await recordReleases(context, peers, objects);
     return { handsOver: false };
   };
   const recorded = releasesIn(await withApi(context, readBaseline));

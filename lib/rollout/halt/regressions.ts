@@ -13,6 +13,7 @@
  * `findRegressedWorkloads` has the rules for workloads, and `FirstAdvice` those for the advice.
  */
 
+import { isObjectName } from "../../util/object-names.ts";
 import { mayComeFromOtherNode } from "../health/between-nodes.ts";
 import {
   keyOf,
@@ -74,6 +75,7 @@ export interface ClusterHealth {
  * The first advice is to undo the rollout ("go back") if at least one regression points at it:
  *
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
+ *   Once the rollout has changed a plain object, every node counts as changed.
  * - A workload belongs to a release that the rollout has changed.
  * - A changed node, or its part of the control plane, has a fault.
  * - An unchanged node is cut off, which a changed node may have done (between-nodes.ts).
@@ -225,8 +227,7 @@ function findRegressedWorkloads(
   );
   return comparedWorkloads(baseline, health).filter((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
-    const isComparable =
-      before?.revision === workload.revision || releases.includes(workload.release ?? "");
+    const isComparable = before?.revision === workload.revision || belongsTo(releases, workload);
     const meetsRule1 = isComparable && before?.working.length && isWorse(before, workload);
     if (meetsRule1) return true;
     const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
@@ -245,6 +246,10 @@ function findRegressedWorkloads(
   });
 }
 
+/** Whether a workload is part of one of these releases, or is one of these objects. */
+const belongsTo = (names: readonly string[], { kind, name, release = "" }: Workload): boolean =>
+  names.includes(release) || names.includes(`${kind}.apps/${name}`);
+
 /** Whether nothing that the rollout has changed can have affected a pod's node. */
 const isUntouched = (baseline: Baseline, pod: WorkloadPod) =>
   !hasClusterWideChange(baseline) && !isOn(changedNodesIn(baseline), pod);
@@ -258,7 +263,7 @@ function crashesWithoutComparison(baseline: Baseline, workload: Workload): boole
   const before = baseline.workloads[workloadIdOf(workload)];
   if (!before?.working.length || (isReverted(baseline) && !baseline.releases)) return false;
   // actions/release.ts judges the workloads of the changed releases.
-  if (releasesIn(baseline).includes(workload.release ?? "")) return false;
+  if (belongsTo(releasesIn(baseline), workload)) return false;
   if ([before.revision, before.brokenRevision].includes(workload.revision)) return false;
   const crashes = workload.pods.some((pod) => hasFailed(pod) && pod.state !== "cannot pull");
   return crashes && !failsOnUntouchedNode(baseline, workload);
@@ -326,13 +331,15 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
     ({ id, hostname }) => hostname !== undefined && !failedBefore.includes(id),
   );
   const changed = changedNodesIn(baseline);
-  const isOfChangedRelease = releasesIn(baseline).includes(workload.release ?? "");
+  const isOfChangedRelease = belongsTo(releasesIn(baseline), workload);
+  // An object, such as a NetworkPolicy, reaches the pods of every node.
+  const hasChangedObject = releasesIn(baseline).some(isObjectName);
   // Do not blame the rollout for a new revision or for a failed pull. A bad update of the workload
   // may reach a rebooted node first, and a pod that has moved there may hit a registry's rate
   // limit.
   const pointsAtRollout =
     before?.revision === workload.revision &&
-    newlyDown.every((pod) => isOn(changed, pod)) &&
+    (hasChangedObject || newlyDown.every((pod) => isOn(changed, pod))) &&
     newlyDown.some(({ state }) => state !== "cannot pull");
 
   const betweenCrashes = down.filter(({ state }) => state === "between crashes");

@@ -4,6 +4,7 @@ import { decodeRevision, listRevisions } from "../../clients/helm/revisions.ts";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { parseRendered } from "../../config/apps/rendered.ts";
+import { isObjectName, isWorkloadName } from "../../util/object-names.ts";
 import type { ReleaseWorkload } from "../health/release.ts";
 import {
   type Controller,
@@ -37,13 +38,14 @@ type Workload = Pick<ReleaseWorkload, "kind" | "object">;
 /**
  * Lists a release's workloads with their pods.
  *
- * @param release - `<namespace>/<release>`, or the name of one workload (util/object-names.ts).
+ * @param release - `<namespace>/<release>`, or the name of an object (util/object-names.ts).
  * @throws {ClientError} If a request fails.
  */
 export async function listReleaseWorkloads(
   api: KubernetesClient,
   release: string,
 ): Promise<ReleaseWorkload[]> {
+  if (isObjectName(release) && !isWorkloadName(release)) return [];
   const all = await listControllers(api, "/apis/apps/v1");
   const own = all.filter(
     ({ kind, object }) =>

@@ -109,6 +109,27 @@ test("an edit that no probe can pass is not verified, but its undo needs no test
   await expectSuccess(sim);
 });
 
+test("an edit that breaks an app fails the run, and the first advice is to undo it", async () => {
+  const { sim } = await clusterWithCorefile("good");
+  const app = sim.cluster.workloads.add("Deployment", "shop", { replicas: 2 });
+  sim.wait(60);
+  await write(sim, [corefile], () => {
+    app.badVersion = app.version;
+  });
+  const { text, remedies } = await expectStop(sim, "halted");
+  expect(text).toContain("Deployment apps/shop");
+  expect(remedies[0]).toMatchObject({ action: "go-back", releases: [corefile] });
+});
+
+test("while test pods are refused, an object is written, but a release is not", async () => {
+  const { sim, edit } = await clusterWithCorefile("good");
+  addReleases(sim);
+  sim.cluster.probePods.areRefused = true;
+  await edit("better");
+  declareChart(sim, "dns", "harmless");
+  expect((await expectStop(sim, "untestable")).changes).toEqual([]);
+});
+
 test("a workload among the objects has to be rolled out", async () => {
   const { sim } = await clusterWithCorefile();
   const app = sim.cluster.workloads.add("DaemonSet", "plain", { rolls: true, badVersion: 2 });

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
-import type { KubernetesObject } from "../../../lib/config/apps/types.ts";
+import type { Apps, KubernetesObject } from "../../../lib/config/apps/types.ts";
 import type { AppsApi } from "../../../lib/releases/api.ts";
-import { hasEffect } from "../../../lib/releases/edited-objects.ts";
+import { findEditedObjects, hasEffect } from "../../../lib/releases/edited-objects.ts";
 
 const resources = [
   { name: "configmaps", kind: "ConfigMap", namespaced: true },
@@ -35,4 +35,25 @@ test.each<[string, object, boolean]>([
   const { api, request } = apiWith(declared, { ...declared, ...change });
   expect(await hasEffect(api, declared)).toBe(expected);
   expect(request.mock.calls[0]?.[0]).toContain("?dryRun=All&");
+});
+
+test("only the objects that Pulumi keeps up to date count as edited", async () => {
+  const named = (name: string) => [{ ...declared, metadata: { ...metadata, name } }];
+  const stack = {
+    namespaces: [],
+    releases: [
+      { namespace: "web", name: "site", lifecycle: "managed" },
+      { namespace: "web", name: "flux", lifecycle: "bootstrap" },
+    ],
+    manifests: [
+      { objects: named("first") },
+      { objects: named("once"), createOnly: true },
+      { objects: named("later"), release: "web/site" },
+      { objects: named("sync"), release: "web/flux" },
+    ],
+  } as unknown as Apps;
+  expect(await findEditedObjects(apiWith().api, stack)).toEqual([
+    { name: "ConfigMap/web/first" },
+    { name: "ConfigMap/web/later", release: "web/site" },
+  ]);
 });
