@@ -3,22 +3,20 @@
  * same rules (halt/halt.ts), because the halt may have cleared by then.
  */
 
-import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
 import { classifyChange, mayHaltAgain, mayHaveBroken, type NodeTrouble } from "../halt/halt.ts";
 import { findRegressions, mayClear } from "../halt/regressions.ts";
-import { isRevert, replacedValuesOf } from "../halt/reverts.ts";
+import { isRevert } from "../halt/reverts.ts";
 import { baselineFor } from "../halt/take-baseline.ts";
 import { type Baseline, isHaltStanding, type ProposedChange } from "../model/baseline.ts";
 import { hostnamesOf, isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
-import { imageIdOf } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
-import { baselineIn, mayHaveJoined, type Observed } from "../observe/observe.ts";
+import { baselineIn, type Observed } from "../observe/observe.ts";
 import type { NodeChanged } from "../stop/stop.ts";
 import type { Changes } from "./changes.ts";
 import { observedTroubleOf } from "./diagnosis/node-faults.ts";
-import type { PlannedNode } from "./node.ts";
 import { allowedNamesOf, type PlanSources } from "./sources.ts";
+import { proposedChangesOf } from "./waiting-repairs.ts";
 
 /** Whether a run undoes something that the unfinished rollout has done to the nodes. */
 export function goesBack({ unpaused, kubernetesUpgrade }: Changes, observed: Observed): boolean {
@@ -71,9 +69,10 @@ export function findHeldBack(
     return proposedChangesOf(each, observed).filter((change) => isHeldBack(change, trouble));
   });
   const ofKubernetes = proposedUpgradesOf(changes).filter((change) => isHeldBack(change));
-  return [...ofNodes, ...ofKubernetes].flatMap(({ hostnames, kind }) =>
+  const ofOthers = [...ofNodes, ...ofKubernetes].flatMap(({ hostnames, kind }) =>
     hostnames.map((hostname) => ({ hostname, kind })),
   );
+  return [...changes.blamed, ...ofOthers];
 }
 
 /** Warns if the user has paused a node that the rollout may have broken. */
@@ -93,25 +92,4 @@ function proposedUpgradesOf({ unpaused, kubernetesUpgrade }: Changes): ProposedC
   const { from, to } = kubernetesUpgrade;
   const hostnames = unpaused.flatMap(({ node }) => (isControlPlane(node) ? node.hostname : []));
   return [{ kind: "kubernetes", hostnames, replaced: [from], set: [to] }];
-}
-
-/** Describes those of a node's tasks that have to pass the baseline gate. */
-function proposedChangesOf({ node, tasks }: PlannedNode, observed: Observed): ProposedChange[] {
-  const machine = observed.nodes.get(node.hostname);
-  if (machine?.state !== "configured" || !mayHaveJoined(machine)) return [];
-  const hostnames = [node.hostname];
-  return tasks.flatMap(({ action, config }, index): ProposedChange[] => {
-    if (action.type === "upgrade")
-      return [
-        { kind: "upgrade", hostnames, replaced: [imageIdOf(machine)], set: [imageIdOf(node)] },
-      ];
-    // A `reboot` action only clears a leftover, or finishes a move to a new address. The step
-    // counts both as reverts (actions/run-task.ts), so that they pass a halt.
-    if (action.type === "reboot")
-      return [{ kind: "reboot", hostnames, replaced: [], set: [], restores: true }];
-    const before = tasks[index - 1]?.config ?? machine.active;
-    const values = replacedValuesOf(before, config);
-    const bringsVersion = findNewVersion(before, config) !== undefined;
-    return values.set.length > 0 ? [{ kind: "config", hostnames, ...values, bringsVersion }] : [];
-  });
 }

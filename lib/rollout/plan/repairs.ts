@@ -1,5 +1,6 @@
 /** Decides what a node gets before any other node changes: a repair, a revert, or a fix. */
 
+import { isDeepStrictEqual } from "node:util";
 import { manifestEditsIn } from "../../machine-config/bootstrap-manifests.ts";
 import {
   effectiveChanges,
@@ -11,6 +12,7 @@ import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernet
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey } from "../../machine-config/read.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";
+import { findBlame } from "../halt/blame.ts";
 import { spreadsCause } from "../halt/halt.ts";
 import { findUndoneChange, replacedValuesOf } from "../halt/reverts.ts";
 import { haltedNodesIn, hasHalted, hasUpgraded } from "../model/baseline.ts";
@@ -55,14 +57,15 @@ function selectRepairs(situation: Situation): Stage[] {
   const { node, machine, kubeNode, upgrade } = situation;
   const active = mayHaveJoined(machine) ? machine.active : noConfig;
   const declared = configBeforeImage(situation, withRunningVersions(node, active, situation));
-  const config = withoutUnrecordedManifests(situation, withoutUnsafeReboot(machine, declared));
+  const needsRepair = isUnverified(kubeNode) || needsRecovery(situation);
+  const wanted = needsRepair ? withoutBlamedSettings(situation, declared) : declared;
+  const config = withoutUnrecordedManifests(situation, withoutUnsafeReboot(machine, wanted));
 
   if (upgrade && dropsDocumentForDowngrade(situation, config))
     return [configRepair(config), imageRepair(config)];
   const reverts = planReverts(situation, config);
   if (reverts.length > 0) return reverts;
-  if (isUnverified(kubeNode) || needsRecovery(situation)) return planRecovery(situation, config);
-  return planFixes(situation, config);
+  return needsRepair ? planRecovery(situation, config) : planFixes(situation, config);
 }
 
 const configRepair = (config: string): Stage => ({ type: "config", phase: "repair", config });
@@ -124,6 +127,33 @@ function needsRecovery({ node, machine, observed, baseline, upgrade }: Situation
   return (
     isObservedBroken(machine) || mayFailToBoot(conditions, node.role) || endangersBoot(machine)
   );
+}
+
+/**
+ * Removes from a repair's config the settings that may have caused the halt (halt/blame.ts), so that
+ * the node's own undo or fix goes ahead alone. Those settings follow with the rest of its config.
+ *
+ * They stay if the node may need them, because it is failing and has nothing else left to try.
+ */
+function withoutBlamedSettings(situation: Situation, config: string): string {
+  const { node, machine, baseline } = situation;
+  const { hostname } = node;
+  const { active } = machine;
+  const halted = haltedNodesIn(baseline);
+  if (!baseline || halted.length === 0 || !mayHaveJoined(machine)) return config;
+  const values = replacedValuesOf(active, config);
+  const blame = findBlame(baseline, { kind: "config", hostnames: [hostname], ...values }, halted);
+  const blamed = effectiveChanges(active, config).filter((_, index) => blame[index]?.length);
+  if (blamed.length === 0) return config;
+
+  const rest = withoutChanges(active, config, blamed);
+  const restValues = replacedValuesOf(active, rest).set;
+  const hasRestFailed = baseline.rolledBack?.some(
+    (each) => each.hostname === hostname && isDeepStrictEqual(each.set, restValues),
+  );
+  if (restValues.length > 0 && !hasRestFailed) return rest;
+  const isFailingNow = observedFaultsOf(node, situation).length > 0 || needsRecovery(situation);
+  return isFailingNow || halted.includes(hostname) ? config : active;
 }
 
 /** Plans at most one stage for an unverified or broken node: an image, a config or a check. */
