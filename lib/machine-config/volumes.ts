@@ -65,6 +65,13 @@ export function commonStateKeys(before: string, after: string): unknown[] {
   );
 }
 
+/** Whether a config has a key of STATE that another config, which encrypts STATE too, lacks. */
+export function addsStateKey(before: string, after: string): boolean {
+  const keysOf = (config: string) => volumeKeysIn(documentsIn(config)).get("STATE") ?? [];
+  const keys = keysOf(before);
+  return keys.length > 0 && keysOf(after).some((key) => !keys.some((old) => isSameKey(old, key)));
+}
+
 /**
  * The values that Talos can open a volume with. It accepts a config with any others.
  *

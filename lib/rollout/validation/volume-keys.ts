@@ -6,6 +6,7 @@ import { livePartOf } from "../../machine-config/impact.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { wantedVolumesIn } from "../../machine-config/volume-layout.ts";
 import {
+  addsStateKey,
   commonStateKeys,
   encryptionsIn,
   findInvalidEncryption,
@@ -89,14 +90,8 @@ const refuseReplacement = () =>
  * Whether an edit adds a key to STATE that its reboot would not enroll. A boot opens STATE with the
  * keys of the last active config, so only a key that is applied live beforehand is enrolled.
  */
-export function stagesNewStateKey(from: string, to: string, talosVersion: string): boolean {
-  const isMissingFrom = (config: string) => {
-    const keys = keysIn(config).get("STATE") ?? [];
-    const declared = keysIn(to).get("STATE") ?? [];
-    return keys.length > 0 && declared.some((key) => !keys.some((old) => isSameKey(old, key)));
-  };
-  return isMissingFrom(from) && isMissingFrom(livePartOf(from, to, talosVersion));
-}
+export const stagesNewStateKey = (from: string, to: string, talosVersion: string): boolean =>
+  addsStateKey(from, to) && addsStateKey(livePartOf(from, to, talosVersion), to);
 
 /** Refuses an edit for which `stagesNewStateKey` is true. */
 export const refuseStagedKey = (): Finding =>
@@ -111,12 +106,9 @@ export const refuseStagedKey = (): Finding =>
     ),
   );
 
-/** Warns of a revert for which `stagesNewStateKey` is true. */
+/** Announces the second reboot of a revert for which `stagesNewStateKey` is true. */
 export const warnOfStagedKey = (): Finding =>
-  warning(
-    "Talos enrolls the restored key of the volume STATE only at a second boot",
-    command(`Run ${commandLine("reboot")} afterwards.`),
-  );
+  warning("it reboots twice, because Talos enrolls the restored key of the volume STATE only then");
 
 /** Whether a key was in the volume's header after the last boot. True if Talos does not say. */
 function isEnrolled(key: unknown, status: VolumeStatus | undefined): boolean {

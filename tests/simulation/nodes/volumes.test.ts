@@ -1,6 +1,7 @@
 /** The plan names each disk that Talos writes to, and an edit of a volume survives the next boot. */
 
 import { describe, expect, test } from "vitest";
+import { parseAllDocuments } from "yaml";
 import { formatPlan } from "../../../lib/rollout/format/plan.ts";
 import type { Patch } from "../model/machine-config.ts";
 import { Simulation } from "../simulation.ts";
@@ -476,15 +477,60 @@ describe("STATE", () => {
     expectBoots(sim);
   });
 
-  test("gets a new key on Talos 1.13 only after its keys have moved into a document", async () => {
-    const legacy = (keys: object[]) => ({
-      machine: { systemDiskEncryption: { state: { provider: "luks2", keys } } },
-    });
+  const both = [...nodeId, key.tpm(1)];
+  const legacy = (keys: object[]) => ({
+    machine: { systemDiskEncryption: { state: { provider: "luks2", keys } } },
+  });
+  const enrolledKeysOf = (sim: Simulation) => sim.machine("w1").volumes.statuses.STATE?.keyTypes;
+
+  /** A cluster on Talos 1.13, which takes these settings only staged. */
+  async function onOldTalos(patch: Patch): Promise<Simulation> {
     const stack = { ...defaultTimeouts, talosVersion: "v1.13.5" };
-    const sim = new Simulation({ controlPlane: 1, workers: 1, stack });
-    declare(sim, legacy(nodeId));
+    const sim = new Simulation({ controlPlane: 1, workers: 2, stack });
+    declare(sim, patch);
     await converge(sim);
-    const both = [...nodeId, key.tpm(1)];
+    const w1 = sim.machine("w1");
+    const apply = w1.apply.bind(w1);
+    const stagedOnly = (text = "") =>
+      ["systemDiskEncryption", "udev"].map(
+        (name) => parseAllDocuments(text)[0]?.toJS().machine[name],
+      );
+    w1.apply = (config, mode) => {
+      if (mode === "no-reboot")
+        expect(stagedOnly(config.text)).toEqual(stagedOnly(w1.active?.text));
+      apply(config, mode);
+    };
+    return sim;
+  }
+
+  test.each<[string, (keys: object[]) => Patch, number]>([
+    ["the legacy form", legacy, 3],
+    ["a document", state, 2],
+  ])("gets a removed key back in a rollback on Talos 1.13, in %s", async (_, form, reboots) => {
+    const sim = await onOldTalos(form(both));
+    const { boots } = sim.machine("w1");
+    const udev = { machine: { udev: { rules: ['KERNEL=="a"'] } } };
+    declare(sim, form(nodeId), udev, "crashKubelet");
+    expectFailed(await sim.up(), ["rolled-back"]);
+    expect(sim.machine("w1").boots - boots).toBe(reboots);
+    expect(enrolledKeysOf(sim)).toHaveLength(2);
+  });
+
+  test("gets a removed key back in the undo of a rollout on Talos 1.13", async () => {
+    const sim = await onOldTalos(legacy(both));
+    declare(sim, legacy(nodeId));
+    sim.stack.node("w2").patches = ["crashKubelet"];
+    expectFailed(await sim.up(), ["rolled-back"]);
+
+    declare(sim, legacy(both));
+    sim.stack.node("w2").patches = [];
+    expect(await previewText(sim)).toContain("reboots twice");
+    await converge(sim);
+    expect(enrolledKeysOf(sim)).toHaveLength(2);
+  });
+
+  test("gets a new key on Talos 1.13 only after its keys have moved into a document", async () => {
+    const sim = await onOldTalos(legacy(nodeId));
     for (const patch of [legacy(both), state(both)]) {
       declare(sim, patch);
       expectStopped(await sim.up(), { check: "volume-keys", message: "would not enroll" });
