@@ -11,7 +11,8 @@ import type { Stack } from "../../lib/config/load.ts";
 import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-settings.ts";
 import { compareObjects, describeObject } from "../../lib/releases/diff.ts";
 import { fetchAll } from "../../lib/releases/rebuild/check.ts";
-import { hookOf, renderSources } from "../../lib/releases/rebuild/sources.ts";
+import { kindsDefinedBy } from "../../lib/releases/rebuild/kinds.ts";
+import { hookOf, objectsOf, renderSources } from "../../lib/releases/rebuild/sources.ts";
 import { findGitRoot, isInside, unchangedSince } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { readExternalFile } from "../../lib/util/reader.ts";
@@ -28,7 +29,7 @@ interface Base {
   readonly isUnchanged: (path: string) => boolean;
 }
 
-/** Returns the releases and manifests that differ from a commit. No other release is rendered. */
+/** Returns the releases and manifests that differ from a commit. */
 export function compareReleases(
   commit: string,
 ): Promise<{ diffs: ReleaseDiff[]; manifests: ManifestDiff[] }> {
@@ -67,14 +68,25 @@ async function compareStack(
   if (changed.length === 0) return [];
 
   const { stack } = await readStackOffline(ref);
-  const renderOld = (release: Release) => {
+  const sources = await renderSources(stack, await fetchAll(projectRoot, stack));
+  // A chart may render an object, such as a ServiceMonitor, only if another release has its CRD.
+  const render = (root: string, chartMirror: string | undefined, release: Release) => {
+    const others = sources.filter(
+      (source) =>
+        source.type !== "release" || releaseKeyOf(source.release) !== releaseKeyOf(release),
+    );
+    const kinds = kindsDefinedBy(others.flatMap(objectsOf));
+    return renderAlone(root, { ...stack, chartMirror }, release, kinds);
+  };
+  const renderNew: Render = (release) => render(projectRoot, stack.chartMirror, release);
+  const renderOld: Render = (release) => {
     // If the mirror is committed, only the other commit may have the old archive. An archive that
     // this commit has supplied must not be compared with itself.
     const archive = oldMirror && join(oldMirror, archiveNameOf(release));
     const usesBase =
       archive && (existsSync(resolve(base.root, archive)) || hasOtherArchive(base, archive));
     const root = usesBase ? base.root : projectRoot;
-    return renderAlone(root, { ...stack, chartMirror: oldMirror }, release);
+    return render(root, oldMirror, release);
   };
   const diffs: ReleaseDiff[] = [];
   for (const [key, release] of changed) {
@@ -86,7 +98,7 @@ async function compareStack(
       to: after?.version,
       changesValues: !!before && !isDeepStrictEqual(before.values, release.values),
       lifecycle: after && usesHelmRelease(after) ? "flux" : release.lifecycle,
-      objects: after ? await listChanges(stack, renderOld, before, after) : [],
+      objects: after ? await listChanges(renderOld, renderNew, before, after) : [],
     });
   }
   return diffs;
@@ -126,20 +138,22 @@ function inputsOf(release: Release | undefined) {
 const usesHelmRelease = ({ folder }: Release) =>
   "helmRelease" in readPlainYaml(projectRoot, join(folder, "release.yaml"));
 
+type Render = (release: Release) => ReturnType<typeof renderAlone>;
+
 async function listChanges(
-  stack: Stack,
-  renderOld: (release: Release) => ReturnType<typeof renderAlone>,
+  renderOld: Render,
+  renderNew: Render,
   before: Release | undefined,
   after: Release,
 ): Promise<ReleaseDiff["objects"]> {
-  const next = await renderAlone(projectRoot, stack, after);
+  const next = await renderNew(after);
   if (!next) return undefined;
   const old = before ? await renderOld(before) : [];
   if (!old) return undefined;
 
   // Without a cluster, a chart generates new certificates and passwords at each rendering.
   const { namespace } = after;
-  const again = (before && (await renderAlone(projectRoot, stack, after))) ?? next;
+  const again = (before && (await renderNew(after))) ?? next;
   const generated = compareObjects(next, again, namespace).map(({ object }) => identityOf(object));
   // Helm deletes nothing when a chart drops a hook.
   return compareObjects(old, next, namespace)
@@ -151,9 +165,9 @@ async function listChanges(
 }
 
 /** Returns a release's objects and hooks, or undefined if it cannot be rendered. */
-async function renderAlone(root: string, stack: Stack, release: Release) {
+async function renderAlone(root: string, stack: Stack, release: Release, kinds: readonly string[]) {
   const alone = { ...stack, releases: [release] };
-  const sources = await renderSources(alone, await fetchAll(root, alone));
+  const sources = await renderSources(alone, await fetchAll(root, alone), kinds);
   const source = sources.find(({ type }) => type === "release");
   if (source?.state !== "known") return undefined;
   return [...source.objects.filter((each) => !hookOf(each)), ...(source.hooks ?? [])];

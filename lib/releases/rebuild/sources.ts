@@ -48,13 +48,24 @@ export function controlPlaneConfig({ nodes, configs }: Stack): Documents {
   return documentsIn(configs.get(node?.hostname ?? "") ?? "");
 }
 
-/** Returns a stack's sources in install order. Each chart sees the CRDs that precede it. */
+/**
+ * Returns a stack's sources in install order. Each chart sees the CRDs that precede it.
+ *
+ * @param presentKinds - Further kinds that each chart sees, as `kindsDefinedBy` lists them.
+ */
 export async function renderSources(
   stack: Stack,
   charts: ReadonlyMap<Release, Chart>,
+  presentKinds: readonly string[] = [],
 ): Promise<Source[]> {
   const render = async (release: Release, earlier: readonly Source[]): Promise<Source> => ({
-    ...(await renderRelease(release, charts.get(release), stack.kubernetesVersion, earlier)),
+    ...(await renderRelease(
+      release,
+      charts.get(release),
+      stack.kubernetesVersion,
+      earlier,
+      presentKinds,
+    )),
     type: "release",
     name: release.folder,
     release,
@@ -126,9 +137,14 @@ async function renderRelease(
   chart: Chart = { state: "unknown", reason: "its chart was not loaded" },
   kubernetesVersion: string,
   earlier: readonly Source[],
+  presentKinds: readonly string[],
 ): Promise<Content> {
   if ("state" in chart) return chart;
-  const kinds = [...builtInKinds(kubernetesVersion), ...kindsDefinedBy(earlier.flatMap(objectsOf))];
+  const kinds = [
+    ...builtInKinds(kubernetesVersion),
+    ...presentKinds,
+    ...kindsDefinedBy(earlier.flatMap(objectsOf)),
+  ];
   const apiVersions = [...new Set(kinds.flatMap((kind) => [kind.replace(/\/\w+$/, ""), kind]))];
   try {
     const template = { ...release, chart: chart.path, kubernetesVersion, apiVersions };

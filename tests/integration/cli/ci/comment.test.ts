@@ -199,6 +199,40 @@ test("the comment lists a new upgrade hook and a new manifest, without their con
   expect(stdout).not.toContain("hunter2");
 });
 
+test("the comment lists an object that needs another release's CRD", async () => {
+  const { root, run } = await commitMirror();
+  const monitor = object("monitoring.coreos.com/v1", "ServiceMonitor", "agent");
+  const crds = manifest({
+    ...object(
+      "apiextensions.k8s.io/v1",
+      "CustomResourceDefinition",
+      "servicemonitors.monitoring.coreos.com",
+    ),
+    spec: {
+      group: "monitoring.coreos.com",
+      names: { kind: monitor.kind },
+      versions: [{ name: "v1" }],
+    },
+  });
+  packChart(root, "prometheus", "1.0.0", { templates: "", crds });
+  const folder = join(root, "apps/kube-system/prometheus");
+  mkdirSync(folder);
+  const chart = { chart: "prometheus", version: "1.0.0", repository: "https://helm.example" };
+  writeFileSync(join(folder, "release.yaml"), manifest({ ...chart, lifecycle: "bootstrap" }));
+  await commitAll(root);
+  const templates = [
+    manifest(cniPlugin("agent")),
+    `{{ if .Capabilities.APIVersions.Has "${monitor.apiVersion}" }}`,
+    "---",
+    manifest(monitor),
+    "{{ end }}",
+  ].join("\n");
+  packChart(root, "cilium", "1.20.1", { templates });
+
+  await run("ci", "check", "out", "--base", "HEAD");
+  expect((await run("ci", "comment", "out")).stdout).toContain("creates ServiceMonitor agent");
+});
+
 test("an archive that is forced into an ignored mirror is not compared with itself", async () => {
   const { root, run } = await commitMirror();
   writeFileSync(join(root, ".gitignore"), "mirror\n");
