@@ -207,7 +207,15 @@ function sizeOf(
 }
 
 /** The Ceph health checks under which an OSD may have the only copy of an object. */
-const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY"];
+const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "MGR_DOWN"];
+
+/** Says why Ceph's status does not vouch for the copies that its pools ask for, if it does not. */
+function findDoubt({ status }: CephCluster, outdatedAt: string | undefined): string | undefined {
+  const { lastChecked = "", details = {} } = status?.ceph ?? {};
+  if (lastChecked === outdatedAt) return "whose status Rook has not refreshed since the drain";
+  const check = unreplicatedChecks.find((each) => details[each]);
+  return check && `which reports ${check}`;
+}
 
 /**
  * Finds the copies of an OSD's data in the pool that can least spare a host. Undefined if no known
@@ -240,6 +248,7 @@ async function readData({
   readyCopiesOf,
   csiVolumes,
   hostnameOf,
+  outdatedStatuses,
 }: DataSource): Promise<KnownData> {
   const [clusters, pods] = await Promise.all([
     list<CephCluster>("cephclusters"),
@@ -270,17 +279,19 @@ async function readData({
         needed: Math.floor(count / 2) + 1,
       },
     };
-    const isReplicated = answers && !unreplicatedChecks.some((check) => details[check]);
+    const doubt = findDoubt(cluster, outdatedStatuses?.[qualifiedName(cluster)]);
+    const isReplicated = answers && !doubt;
     return [
       monitor,
       ...osds.map((osd) => {
         const node = nodeNameOfOsd(osd);
         const weakest = findWeakestPool(osd, osds, pools, readyCopiesOf);
-        const content = weakest?.pool.description ?? "no pool that Rook declares";
+        const content =
+          doubt ?? `with ${weakest?.pool.description ?? "no pool that Rook declares"}`;
         return {
           hostname: node && hostnameOf(node),
           name: `osd.${osd.metadata.labels?.["ceph-osd-id"]}`,
-          description: `an OSD of the Ceph cluster ${namespace}/${name}, with ${content}`,
+          description: `an OSD of the Ceph cluster ${namespace}/${name}, ${content}`,
           replication: (isReplicated && weakest?.replication) || { copies: [], needed: 1 },
         };
       }),

@@ -42,6 +42,10 @@ export class Storage {
   evictionSeconds = 60;
   /** The spec of Ceph's only pool. Each node stands for a host with several OSDs. */
   pool: Json = { replicated: { size: 3 } };
+  /** Whether Ceph also has a pool that Rook does not know, with all copies of some data on a host. */
+  hasHiddenPool = false;
+  /** When Rook stops refreshing Ceph's status. */
+  rookStopsAt = Infinity;
   /** The databases whose replicas are Ready, but receive nothing from their primary. */
   readonly notStreaming = new Set<string>();
   /** Rook's `managePodBudgets`. */
@@ -182,7 +186,9 @@ export class Storage {
     const { failureDomain, replicated } = this.pool;
     const isSpread = failureDomain !== "osd" && replicated.size > 1 && this.#holders.length > 1;
     const hasOsd = this.kind === "ceph" && this.#holders.includes(machine);
-    return hasOsd && !isSpread ? `osd.${this.#cluster.machines.indexOf(machine)}` : undefined;
+    return hasOsd && (!isSpread || this.hasHiddenPool)
+      ? `osd.${this.#cluster.machines.indexOf(machine)}`
+      : undefined;
   }
 
   /** What the primary of a database answers at `/pg/status`. */
@@ -305,6 +311,7 @@ export class Storage {
 
   #refreshCephStatus(): void {
     const checkedAt = Math.floor(this.#cluster.scheduler.now / 60) * 60;
+    if (checkedAt >= this.rookStopsAt) return;
     if (checkedAt > this.#cephStatus.checkedAt) this.#cephStatus = { ...this.#state, checkedAt };
   }
 
@@ -430,10 +437,17 @@ export class Storage {
 
   #cephCluster(): Json {
     this.#refreshCephStatus();
-    const { hasError, checkedAt } = this.#cephStatus;
+    const { hasError, checkedAt, syncedAt } = this.#cephStatus;
     const message = this.#describeDegradedPgs();
     const details = {
       ...(message && { PG_DEGRADED: { severity: "HEALTH_WARN", message } }),
+      ...(this.hasHiddenPool &&
+        syncedAt.includes(Infinity) && {
+          PG_AVAILABILITY: {
+            severity: "HEALTH_WARN",
+            message: "Reduced data availability: 8 pgs stale",
+          },
+        }),
       ...(hasError && { PG_DAMAGED: { severity: "HEALTH_ERR", message: "Possible data damage" } }),
     };
     const health = hasError ? "HEALTH_ERR" : message ? "HEALTH_WARN" : "HEALTH_OK";

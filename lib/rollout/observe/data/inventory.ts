@@ -11,7 +11,7 @@ import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
 import type { Partition } from "../../../clients/talos/api.ts";
 import { documentsIn } from "../../../machine-config/parse.ts";
 import { volumeKeysIn } from "../../../machine-config/volumes.ts";
-import type { Copy, KnownData, Volume } from "../../../storage/data.ts";
+import type { Copy, DataSource, KnownData, Volume } from "../../../storage/data.ts";
 import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/values.ts";
 import type { ReadContext } from "../../model/context.ts";
@@ -51,6 +51,8 @@ export interface WipeCommand {
   readonly remainingNodes?: readonly NodeRef[];
   /** Set for a restore. The snapshot may predate any copy, so that none counts. */
   readonly forgetsCopies?: true;
+  /** Set after a drain. See `DataSource`. */
+  readonly outdatedStatuses?: DataSource["outdatedStatuses"];
 }
 
 interface Inventory extends WipeCommand, KnownData {
@@ -133,12 +135,16 @@ export function measureLosses(
   return pMap(losses, measure, { concurrency: 8 });
 }
 
-async function readCluster(context: ReadContext, { wipes, remainingNodes }: WipeCommand) {
+async function readCluster(context: ReadContext, command: WipeCommand) {
+  const { wipes, remainingNodes, outdatedStatuses } = command;
   const nodes = [...wipes.map(({ node }) => node), ...(remainingNodes ?? [])];
   const hostnameOf = (nodeName: string) => hostnameOfNode(nodes, nodeName);
   const read = async () => {
     const api = await anyApiServer(context);
-    const [known, kubeNodes] = await Promise.all([readKnownData(api, hostnameOf), listNodes(api)]);
+    const [known, kubeNodes] = await Promise.all([
+      readKnownData(api, hostnameOf, outdatedStatuses),
+      listNodes(api),
+    ]);
     const entries = kubeNodes.map((each) => [hostnameOf(each.metadata.name), each] as const);
     return { ...known, kubeNodes: new Map(entries) };
   };

@@ -461,7 +461,7 @@ describe("Ceph", () => {
     );
   });
 
-  test.each(["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"])(
+  test.each(["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "MGR_DOWN", "error"])(
     "an OSD has no copy under %s",
     async (check) => {
       const pods = [pod(osd, "w1"), pod(osd, "w2")];
