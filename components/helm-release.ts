@@ -4,6 +4,7 @@ import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/
 import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
 import type { RepositoryTexts } from "../lib/config/secrets/repository-texts.ts";
 import { connectApps } from "../lib/releases/connect.ts";
+import { describeRevision } from "../lib/releases/drift-repair.ts";
 import { describeUndeclared, type ObservedRelease } from "../lib/releases/observe.ts";
 import { assertUpgradePasses } from "../lib/releases/plan.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
@@ -91,16 +92,16 @@ export class HelmRelease extends pulumi.ComponentResource {
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, timeout = 0 } = release;
     const values = markPrivateTexts(release.values, args.repository);
-    const { importable, undeclared, replaces, hasStaleValues } =
+    const { importable, undeclared, replaces, restores, hasStaleValues } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
       resetValues: true,
       // The next step waits instead. lib/rollout/health/release.ts says why.
       skipAwait: true,
-      // Pulumi compares the files with its state, which knows nothing of a rollback by hand, and
-      // may lack a killed or failed upgrade. So change an input to make Pulumi upgrade the release.
-      description: replaces ? `Replaces revision ${replaces}` : undefined,
+      // Pulumi compares the files with its state, which knows nothing of a rollback or an edit by
+      // hand, and may lack a killed or failed upgrade. So change an input to make Pulumi upgrade.
+      description: replaces ? describeRevision(replaces, restores) : undefined,
     };
     // Ignore these inputs unless they are needed. Otherwise they would cause an upgrade, for
     // example after an import.

@@ -53,7 +53,8 @@ export function inNamespace(object: KubernetesObject, ofRelease: string): Kubern
   return { ...object, metadata: { ...metadata, namespace } };
 }
 
-function replacesPods(before: KubernetesObject, after: KubernetesObject): boolean {
+/** Whether Kubernetes replaces a workload's pods when it changes in this way. */
+export function replacesPods(before: KubernetesObject, after: KubernetesObject): boolean {
   type Spec = { template?: object; updateStrategy?: { type?: string } } | undefined;
   const [old, next] = [before.spec as Spec, after.spec as Spec];
   return (

@@ -28,6 +28,7 @@ export interface RevisionContent {
   readonly config?: Record<string, unknown>;
   /** The objects that the chart rendered, as YAML. */
   readonly manifest?: string;
+  readonly info?: { readonly description?: string };
   readonly chart: {
     readonly metadata: { readonly name: string; readonly version: string };
     readonly values?: Record<string, unknown>;

@@ -37,6 +37,27 @@ export async function changeApps(lab: Lab): Promise<void> {
     expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
   });
 
+  await step(
+    "a manual edit or deletion of a release's object is previewed and undone",
+    async () => {
+      await lab.kubectl(
+        "-nkube-system",
+        "patch",
+        "configmap/sample",
+        '--patch={"data":{"fixed":"2"}}',
+      );
+      expect
+        .soft(await lab.run("pulumi", "preview"))
+        .toMatch(/ConfigMap\s+sample\s+was\s+edited\s+by\s+hand\s+\(data\.fixed\)/);
+      await lab.up();
+      expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
+
+      await lab.kubectl("-nkube-system", "delete", "configmap/sample");
+      await lab.up();
+      expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
+    },
+  );
+
   await step("reverting a failed upgrade repairs the release, also after a refresh", async () => {
     lab.write(`${folder}/values.yaml`, "data: { bad: '1' }\nneverReady: true\n");
     expect

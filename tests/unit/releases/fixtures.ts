@@ -43,11 +43,14 @@ export function revision(
     storedIn = "system",
     namespace = "system",
     manifest = "",
+    description = "",
     version = chart.metadata.version,
   } = {},
 ) {
   const stored = { ...chart, metadata: { ...chart.metadata, version } };
-  const content = gzipSync(JSON.stringify({ namespace, config, chart: stored, manifest }));
+  const content = gzipSync(
+    JSON.stringify({ namespace, config, chart: stored, manifest, info: { description } }),
+  );
   return {
     metadata: {
       name: `app.v${number}`,

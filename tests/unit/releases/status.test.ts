@@ -75,6 +75,25 @@ test("a deleted object is named, with the command that restores it", async () =>
   expect(status.problems.join()).toMatch(/Secret git.*helm rollback -n system app 4$/);
 });
 
+test("a field that was edited by hand is named, without its value", async () => {
+  const stored = { ...secret, metadata: { ...secret.metadata, labels: { tier: "a" } } };
+  const fieldsV1 = { "f:metadata": { "f:labels": { "f:tier": {} } } };
+  const managedFields = [{ manager: "kubectl-label", fieldsV1 }];
+  const live = {
+    ...secret,
+    metadata: { ...secret.metadata, labels: { tier: "hunter2" }, managedFields },
+  };
+  const api = clusterWith([revision(4, "deployed", { manifest: JSON.stringify(stored) })]);
+  api.find.mockImplementation(
+    fakeClients([], { "/api/v1/namespaces/system/secrets/git": live }).api.find,
+  );
+  api.request.mockResolvedValue(stored);
+  const status = await statusIn(api);
+  expect(status.state).toBe("different");
+  expect(status.problems.join()).toContain("Secret git was edited by hand (metadata.labels.tier)");
+  expect(JSON.stringify(status)).not.toContain("hunter2");
+});
+
 test("a release whose Deployment has no pods is not ready", async () => {
   const annotations = { "meta.helm.sh/release-name": "app" };
   const deployment = {

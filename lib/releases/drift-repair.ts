@@ -1,0 +1,109 @@
+/** Decides whether a run upgrades a release to put back what was edited or deleted by hand. */
+
+import { type Release, releaseKeyOf } from "../config/apps/types.ts";
+import type { Limits } from "../rollout/plan/limits.ts";
+import { commandLine } from "../util/command-line.ts";
+import { abbreviate } from "../util/strings.ts";
+import type { Drift, DriftedObject } from "./drift.ts";
+
+/** What limits a run's repairs. */
+export interface RepairScope {
+  /** Whether a rollout is halted or was interrupted. An edit may then be what lets it finish. */
+  readonly isUnfinished: boolean;
+  readonly confirmed: readonly Pick<Limits, "releases">[];
+}
+
+/** What a run does about a release's drift. */
+export interface Repair {
+  /** The objects that the run's upgrade puts back. Absent if the drift is only shown. */
+  readonly restores?: readonly DriftedObject[];
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Plans the repair of a release's drift. An upgrade applies every object, so one object that must
+ * not be put back keeps the others as they are.
+ *
+ * @param deployed - The deployed revision's number, and whether the run replaces it anyway.
+ */
+export function planRepair(
+  release: Release,
+  { objects, unread }: Drift,
+  deployed: { readonly number: number; readonly isReplaced: boolean },
+  scope: RepairScope,
+): Repair {
+  const ignored = objects.filter(({ upgrade }) => upgrade === "ignores");
+  const applied = objects.filter(({ upgrade }) => upgrade !== "ignores");
+  const warnings = [
+    ...(unread.length > 0 ? [`cannot check ${abbreviate(unread)} for manual edits.`] : []),
+    ...(ignored.length > 0
+      ? [
+          `${describeDrift(ignored)}. Helm does not put that back. Undo it, or put it into your values.`,
+        ]
+      : []),
+  ];
+  if (applied.length === 0) return { warnings };
+
+  const keep = `To keep the change, make it in ${release.folder}/values.yaml.`;
+  const say = (text: string) => [...warnings, `${describeDrift(applied)}. ${text}`];
+  if (deployed.isReplaced)
+    return { restores: applied, warnings: say("The upgrade applies what your files declare.") };
+  const obstacle =
+    findLastingObstacle(release, applied, deployed.number) ?? findDelay(release, unread, scope);
+  return obstacle
+    ? { warnings: say(`${obstacle} ${keep}`) }
+    : { restores: applied, warnings: say(`${commandLine("up")} puts that back. ${keep}`) };
+}
+
+/** Says why no run puts these objects back, and what the user can do. */
+function findLastingObstacle(
+  { namespace, name }: Release,
+  objects: readonly DriftedObject[],
+  revision: number,
+): string | undefined {
+  const having = (wanted: DriftedObject["upgrade"]) =>
+    abbreviate(objects.flatMap(({ object, upgrade }) => (upgrade === wanted ? object : [])));
+  const leaves = `${commandLine("up")} leaves that alone, because`;
+  const rollBack = `helm rollback -n ${namespace} ${name} ${revision}`;
+  if (having("fails"))
+    return `${leaves} the API server rejects the chart's ${having("fails")}, so an upgrade would fail.`;
+  if (having("risks-data"))
+    return (
+      `${leaves} ${having("risks-data")} may involve data. This puts the stored objects back, but ` +
+      `no volume's data, and removes added replicas: ${rollBack}.`
+    );
+  if (objects.every(({ upgrade }) => upgrade === "restored-before"))
+    return `${leaves} the last upgrade has already put it back. If no program is the cause, run: ${rollBack}.`;
+  return undefined;
+}
+
+/** Says why only a later run puts a release's objects back. */
+function findDelay(
+  release: Release,
+  unread: readonly string[],
+  { isUnfinished, confirmed }: RepairScope,
+): string | undefined {
+  if (isUnfinished)
+    return "It stays until the rollout has finished, and the run after that puts it back.";
+  if (unread.length > 0) return "It stays until all of the release's objects can be checked.";
+  if (confirmed.some(({ releases }) => !releases?.includes(releaseKeyOf(release))))
+    return "The preview did not show that, so only the next run puts it back.";
+  return undefined;
+}
+
+/** Lists the objects, with the paths of their edited fields. */
+export const describeDrift = (objects: readonly DriftedObject[]) =>
+  abbreviate(
+    objects.map(({ object, paths }) =>
+      paths.length > 0
+        ? `${object} was edited by hand (${abbreviate(paths)})`
+        : `${object} was deleted`,
+    ),
+    "; ",
+  );
+
+/** Returns the description of the revision that replaces another. `findDrift` reads its marks. */
+export function describeRevision(replaces: number, restores: readonly DriftedObject[] = []) {
+  const marks = restores.flatMap((each) => each.marks);
+  return `Replaces revision ${replaces}${marks.length > 0 ? ` (${marks.join(" ")})` : ""}`;
+}
