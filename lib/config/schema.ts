@@ -287,7 +287,7 @@ export const clusterSchema = z.strictObject({
     .describe(
       "How long a node has to stay healthy, without restarting, after a change that reboots it " +
         "or may restart a service. phoebe also waits this long after the last changed Helm " +
-        "release.",
+        "release or manifest.",
     ),
   healthChecks: z
     .array(healthCheckSchema, { error: "expected a list of checks" })

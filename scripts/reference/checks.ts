@@ -52,7 +52,7 @@ The test pods use the images \`registry.k8s.io/pause\` and
 | \`image-pull\` | Makes that pod pull an image. |
 | \`kubelet-api\` | Asks the API server for that pod's log. |
 | \`pod-network\` | Sends full-size packets from that pod, through a new Service, to pods on two other nodes. |
-| \`cluster-dns\` | Looks up the \`kubernetes\` Service from that pod, by its full name and its short name. |
+| \`cluster-dns\` | Looks up the \`kubernetes\` Service from that pod, by its full name, and by its short name unless that failed before the rollout. |
 | \`external-names\` | Looks up \`registry.k8s.io\` from that pod, if the node's proxy or mirror is an IP address or \`localhost\`. |
 | \`egress\` | Connects from that pod to \`registry.k8s.io\`, or to the node's proxy or mirror. |
 | \`time-server\` | Makes the node query its time servers. With NTS, a pod on the node's network also connects to their port 4460. |
