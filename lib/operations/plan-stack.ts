@@ -81,9 +81,11 @@ export async function planStack(
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
   // An edited object may be the fix for an unfinished rollout. Only a dry run shows the edit.
   const mayDryRun = mode === "up" || (mode === "preview" && !areFilesUntrusted());
-  const needsEdits = mayDryRun && baselineIn(observed) !== undefined;
+  const isUnfinished = baselineIn(observed) !== undefined;
+  const needsEdits = mayDryRun && isUnfinished;
+  const repairs = mode === "status" ? undefined : { isUnfinished, confirmed };
   const [apps, flux, runningSchematics, absentObjects = [], editedObjects] = await Promise.all([
-    isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
+    isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack, repairs),
     client && observeFlux(client, stack, context.clusterClock.now()),
     findRunningSchematics(stack, observed),
     client && findAbsentObjects(client, stack),
