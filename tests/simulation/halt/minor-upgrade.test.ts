@@ -88,10 +88,11 @@ describe("a control plane node", () => {
     const { sim } = await haltAt("c1");
     for (const hostname of ["c1", "c2", "c3"]) sim.inject("etcdDown", hostname);
     sim.wait(60);
-    expect(await previewText(sim)).toMatch(
-      /etcd does not answer.* for c1 in phoebe:nodes.*second talosctl rollback/,
+    const run = await sim.up(back);
+    expect(run.error).toMatch(
+      /etcd does not answer.* for c1 in phoebe:nodes.*second talosctl rollback/s,
     );
-    expect((await sim.up(back)).changes).toEqual([]);
+    expect(run.changes).toEqual([]);
   });
 
   test.each(["drain c1", "install c1"])(

@@ -174,6 +174,18 @@ describe("drift", () => {
     expect((await sim.confirm({ allow })).error).toBe("");
   });
 
+  test("the revert of a schematic needs no consent while every API server is down", async () => {
+    const sim = await smallCluster();
+    const { schematicId } = sim.stack;
+    sim.stack.schematicId = otherSchematic;
+    sim.after("upgrade c1", () => sim.drift("c1", "crashApiServer"));
+    expect((await sim.up()).outcome).toBe("failed");
+    sim.stack.schematicId = schematicId;
+    const { prevented, work } = await sim.preview();
+    expect(prevented.refusals).toEqual([]);
+    expect(work.actions).toContainEqual(expect.objectContaining({ type: "upgrade" }));
+  });
+
   test("a new version needs no consent while every API server is down", async () => {
     const sim = await smallCluster();
     sim.drift("c1", "crashApiServer");

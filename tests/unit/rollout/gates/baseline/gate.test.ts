@@ -119,12 +119,15 @@ describe("the change of w2", () => {
   });
 
   test.each(rowsOf<Outcome>("stops", "permits", "stops", "permits"))(
-    "during a halt, with its own kubelet %s, %s",
+    "during a halt, with another setting than w1's and its own kubelet %s, %s",
     async (input, expected) => {
       const sim = await afterChangeOfW1();
       setNodeReady("w1", "False");
       setServiceHealth(sim, "w2", "kubelet", input);
-      expect(await ask(sim)).toBe(expected);
+      expect(await ask(sim)).toBe("stops");
+      expect(await ask(sim, { ...changeOf("w2"), set: ["other"], paths: ["other"] })).toBe(
+        expected,
+      );
     },
   );
 
