@@ -82,6 +82,23 @@ test("a new object that does damage has to be deleted, and the error says how", 
   await expectSuccess(sim);
 });
 
+test("a new CRD is deleted after its objects, whose kind kubectl has to know", async () => {
+  const { sim, edit } = await clusterWithCorefile();
+  const definition =
+    "CustomResourceDefinition.apiextensions.k8s.io/httproutes.gateway.networking.k8s.io";
+  await write(sim, [definition, "HTTPRoute.gateway.networking.k8s.io/apps/first"], () => {});
+  await edit("typo");
+  const { text } = await expectStop(sim, "halted");
+  expect(text).toMatch(/delete httproute\S+ configmap\/corefile kubectl delete customresourcedef/);
+  expect(text).not.toContain("previous content");
+});
+
+test("the advice for an object that existed before does not rely on removing its file", async () => {
+  const { sim, edit } = await clusterWithCorefile("good");
+  await edit("typo");
+  expect((await expectStop(sim, "halted")).text).toContain("declare the previous content");
+});
+
 test("a later object does not hide the damage of an earlier one, and starts no test pod", async () => {
   const { sim, edit } = await clusterWithCorefile("good");
   await edit("typo");
