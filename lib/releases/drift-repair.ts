@@ -48,8 +48,9 @@ export function planRepair(
   const say = (text: string) => [...warnings, `${describeDrift(applied)}. ${text}`];
   if (deployed.isReplaced)
     return { restores: applied, warnings: say("The upgrade applies what your files declare.") };
+  const rollBack = `helm rollback -n ${release.namespace} ${release.name} ${deployed.number}`;
   const obstacle =
-    findLastingObstacle(release, applied, deployed.number) ?? findDelay(release, unread, scope);
+    findLastingObstacle(applied, rollBack) ?? findDelay(release, unread, scope, rollBack);
   return obstacle
     ? { warnings: say(`${obstacle} ${keep}`) }
     : { restores: applied, warnings: say(`${commandLine("up")} puts that back. ${keep}`) };
@@ -57,14 +58,12 @@ export function planRepair(
 
 /** Says why no run puts these objects back, and what the user can do. */
 function findLastingObstacle(
-  { namespace, name }: Release,
   objects: readonly DriftedObject[],
-  revision: number,
+  rollBack: string,
 ): string | undefined {
   const having = (wanted: DriftedObject["upgrade"]) =>
     abbreviate(objects.flatMap(({ object, upgrade }) => (upgrade === wanted ? object : [])));
   const leaves = `${commandLine("up")} leaves that alone, because`;
-  const rollBack = `helm rollback -n ${namespace} ${name} ${revision}`;
   if (having("fails"))
     return `${leaves} the API server rejects the chart's ${having("fails")}, so an upgrade would fail.`;
   if (having("risks-data"))
@@ -82,9 +81,13 @@ function findDelay(
   release: Release,
   unread: readonly string[],
   { isUnfinished, confirmed }: RepairScope,
+  rollBack: string,
 ): string | undefined {
   if (isUnfinished)
-    return "It stays until the rollout has finished, and the run after that puts it back.";
+    return (
+      "It stays until the rollout has finished, and the run after that puts it back. If it keeps " +
+      `the rollout from finishing, run: ${rollBack}.`
+    );
   if (unread.length > 0) return "It stays until all of the release's objects can be checked.";
   if (confirmed.some(({ releases }) => !releases?.includes(releaseKeyOf(release))))
     return "The preview did not show that, so only the next run puts it back.";

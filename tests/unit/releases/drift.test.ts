@@ -245,7 +245,7 @@ describe("no drift is", () => {
 
 describe("drift is only shown", () => {
   test.each([
-    ["during a halt", { isUnfinished: true }, /until the rollout has finished/],
+    ["during a halt", { isUnfinished: true }, /has finished.*helm rollback -n system app 4/],
     ["if the preview lacked it", { confirmed: [{ releases: ["system/app"] }, {}] }, /did not show/],
   ])("%s", async (_, scope, text) => {
     expect(await planFor(cluster([workload()], [newImage]), scope)).toEqual(onlyShown(text));
