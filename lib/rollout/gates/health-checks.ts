@@ -5,7 +5,7 @@ import { retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
-import { orUnknown, waitFor } from "../model/wait.ts";
+import { orUnknown, type WaitOptions, waitFor } from "../model/wait.ts";
 import { findNewlyFailingChecks, readHealthChecks } from "../observe/health-checks.ts";
 import { anyApiServer, listNodes, tryApi } from "../observe/kubernetes.ts";
 import type { Remedy } from "../stop/remedy.ts";
@@ -17,21 +17,27 @@ import { uncordonRemedies } from "./storage.ts";
  * @throws {TimeoutError} Names the checks and the objects that fail.
  */
 export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
+  await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
+    timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
+    code: "health-check-fails",
+    nodes: [node],
+    ...adviceOnCordons(context),
+  });
+}
+
+/**
+ * Returns the options with which a wait lists the nodes that were cordoned by hand. A check often
+ * counts the nodes or the replicas, of which a cordoned node has too few.
+ */
+function adviceOnCordons(context: ReadContext): Pick<WaitOptions, "explain" | "remedies"> {
   let uncordon: Remedy[] = [];
-  // A check often counts the nodes or the replicas, of which a cordoned node has too few.
-  const findCordons = async () => {
+  const explain = async () => {
     const kubeNodes = (await tryApi(context, listNodes)) ?? [];
     const byHand = kubeNodes.filter((each) => each.spec.unschedulable && !hasOurCordon(each));
     uncordon = uncordonRemedies(byHand);
     return byHand.map(({ metadata }) => `${metadata.name} was cordoned by hand`);
   };
-  await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
-    timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
-    code: "health-check-fails",
-    nodes: [node],
-    explain: findCordons,
-    remedies: () => uncordon,
-  });
+  return { explain, remedies: () => uncordon };
 }
 
 /**
@@ -52,6 +58,7 @@ export async function waitForEarlierChecks(
   await waitFor(context, "your health checks that passed before this rollout", check, {
     timeoutSeconds: timeoutSecondsOf(healthChecks),
     code: "health-check-fails",
+    ...adviceOnCordons(context),
   });
 }
 

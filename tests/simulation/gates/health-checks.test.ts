@@ -91,6 +91,17 @@ describe("a health check", () => {
     await converge(sim);
   });
 
+  test("that fails after the last drain points to a node that was cordoned by hand", async () => {
+    const sim = await withCheck();
+    sim.cordonByHand("w1");
+    sim.stack.patch("needsReboot", "w1");
+    const run = await sim.up();
+    expect(run.error).toContain("that passed before this rollout");
+    expect(run.remedies).toContainEqual({ action: "uncordon", hostnames: ["w1"] });
+    sim.uncordonByHand("w1");
+    await converge(sim);
+  });
+
   test("does not hide that storage degraded during its wait", async () => {
     const sim = await withCheck({ workers: 2, storage: "longhorn" });
 
