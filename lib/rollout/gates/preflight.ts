@@ -10,7 +10,7 @@ import type { PreflightScope } from "../model/plan.ts";
 import { trendTracker } from "../model/stall.ts";
 import { attempt, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes, tryApi } from "../observe/kubernetes.ts";
-import { combineStops, factsOf, StopError } from "../stop/error.ts";
+import { combineStops, factsOf, StopError, TimeoutError } from "../stop/error.ts";
 import { type Stop, withRemedies } from "../stop/stop.ts";
 import { waysToUpdate } from "../validation/unchecked-storage.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
@@ -28,7 +28,11 @@ const maxFailedReads = 3;
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
-  await assertStorageIsChecked(context, scope.uncheckedReboots ?? [], waysToUpdate);
+  await assertStorageIsChecked(context, scope.uncheckedReboots ?? [], waysToUpdate).catch(
+    (error) => {
+      throw scope.needsRestore && error instanceof TimeoutError ? explainLostData(error) : error;
+    },
+  );
   const trendsOf = trendTracker();
   const deadline = context.clock.now() + 2 * context.cluster.storageTimeoutSeconds;
   let failedReads = 0;
@@ -67,6 +71,12 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   throw new StopError(
     withRemedies(combineStops("preflight", stops), uncordonRemedies(kubeNodes ?? [])),
   );
+}
+
+/** Adds the plan's diagnosis to a wait for an API that only a restore can bring back. */
+function explainLostData({ stop }: TimeoutError): TimeoutError {
+  const facts = ["no control plane node has etcd's data", ...(stop.facts ?? [])];
+  return new TimeoutError(withRemedies({ ...stop, facts }, [{ action: "restore" }]));
 }
 
 /** Joins the stops at degraded storage into one stop, which says where copies have failed. */

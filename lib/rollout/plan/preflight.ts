@@ -8,6 +8,7 @@ import type { Action, EtcdMembers, PreflightScope } from "../model/plan.ts";
 import { impactOf, reboots } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
+import { warnOfLostData } from "./bootstrap.ts";
 import type { Changes } from "./changes.ts";
 import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
@@ -38,12 +39,16 @@ export function preflightScopeOf(
   const pausedRepairs = changes.paused
     .filter(({ tasks }) => tasks.some(({ action }) => action.phase === "repair"))
     .map(({ node }) => refOf(node));
+  const needsRestore = warnOfLostData(sources).some(({ remedies }) =>
+    remedies.some(({ action }) => action === "restore"),
+  );
   return {
     reboots: refsOf(rebooted),
     ...(pausedRepairs.length > 0 && { pausedRepairs }),
     ...(lacksDrivers(sources, changes) && {
       uncheckedReboots: refsOf(hostnamesOf(changes.actions.filter(reboots))),
     }),
+    ...(needsRestore && { needsRestore }),
     ...(losesQuorum && { twoMembers: etcd.source }),
     absent: refsOf(absent),
     ...(changes.kubernetesUpgrade && { upgradesKubernetes: true }),

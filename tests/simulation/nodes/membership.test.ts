@@ -166,6 +166,15 @@ describe("a wiped cluster", () => {
   );
 });
 
+test("a run that waits for the API of a cluster without etcd's data advises a restore", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.wipe("c1");
+  sim.wait(120);
+  sim.stack.node("c1").generation = 2;
+  sim.stack.patch("needsReboot", "w1", "w2");
+  expectFailed(await sim.up(), ["api-unavailable", { advice: { action: "restore" } }]);
+});
+
 describe("without Pulumi's state or a snapshot", () => {
   async function lostControlPlane() {
     const sim = await smallCluster();
