@@ -139,7 +139,7 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "restore":
       return (
         hasLostQuorum(sim.cluster) &&
-        ((followUp) => followUp(untilDone(sim, "'s restore: succeeded", () => sim.restore())))
+        ((followUp) => followUp(untilDone(sim, /'s restore: succeeded/, () => sim.restore())))
       );
     case "erase-data":
       if (remedy.in === "entry") return false;
@@ -309,20 +309,24 @@ function wayToRemove(
   if (because === "gone" || because === "waiting-to-join")
     return () => sim.removeNode(hostname, "lost");
 
-  // A remedy on the way may remove it as lost.
-  const remove = () => sim.removeNode(hostname, "reset");
-  return (followUp) => followUp(untilDone(sim, `${hostname} --lost: succeeded`, remove));
+  return (followUp) => followUp(removalOf(sim, hostname));
 }
+
+/** Returns the command that removes and resets a node, unless a remedy on the way has removed it. */
+export const removalOf = (sim: Simulation, hostname: string): Command =>
+  untilDone(sim, new RegExp(`remove-node ${hostname} --(lost|reset): succeeded`), () =>
+    sim.removeNode(hostname, "reset"),
+  );
 
 /**
  * Returns a command that gives way to `pulumi up` once a remedy of one of its stops has done its work.
  *
  * @param success - What the cluster's history then says.
  */
-function untilDone(sim: Simulation, success: string, command: Command): Command {
+function untilDone(sim: Simulation, success: RegExp, command: Command): Command {
   const { history } = sim.cluster;
   const start = history.length;
-  const isDone = () => history.slice(start).some(({ text }) => text.includes(success));
+  const isDone = () => history.slice(start).some(({ text }) => success.test(text));
   return () => (isDone() ? sim.up() : command());
 }
 
@@ -330,7 +334,10 @@ function untilDone(sim: Simulation, success: string, command: Command): Command 
  * Corrects what a refusal has found in the user's files: a skipped minor version, a changed pod
  * subnet, or an invalid patch. Such a refusal has no remedies, or only written instructions.
  */
-function correctFiles(sim: Simulation, { check, hostnames }: Finding): void {
+function correctFiles(
+  sim: Simulation,
+  { check, hostnames }: Pick<Finding, "check" | "hostnames">,
+): void {
   const { stack } = sim;
   if (check === "rejected-config")
     for (const patch of ["rejected", "rejectedReboot"] as const) stack.revert(patch);
@@ -410,11 +417,22 @@ const findDoubtful = ({ remedies }: RunResult): Action[] =>
     ? ["go-back"]
     : [];
 
-function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
-  const refusal = run.plan?.prevented.refusals.find(
-    ({ check, remedies }) =>
-      check !== "outage" && remedies.every((remedy) => "instruction" in remedy),
+/** A step refuses a skipped version of Talos if its node has joined the cluster since the plan. */
+function findLateVersionRefusal({ stops }: RunResult) {
+  const check = "talos-upgrade-path" as const;
+  const stop = stops.find(
+    ({ code, facts }) => code === "refused" && facts?.some((fact) => fact.includes(`[${check}]`)),
   );
+  return stop?.nodes && { check, hostnames: stop.nodes.map(({ hostname }) => hostname) };
+}
+
+function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
+  const refusal =
+    findLateVersionRefusal(run) ??
+    run.plan?.prevented.refusals.find(
+      ({ check, remedies }) =>
+        check !== "outage" && remedies.every((remedy) => "instruction" in remedy),
+    );
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
   // The summary says to resolve the blocked nodes first.
   const ofBlocked = run.plan?.prevented.refusals.length

@@ -11,7 +11,7 @@ import type { Simulation } from "../simulation.ts";
 import { actionsOf, codesOf } from "../support/stops.ts";
 import type { RunResult } from "../support/user.ts";
 import type { Command } from "./advice.ts";
-import { hasLostQuorum } from "./advice.ts";
+import { hasLostQuorum, removalOf } from "./advice.ts";
 import { nodeAt } from "./events.ts";
 import type { Volume, Wipe } from "./scenario.ts";
 
@@ -125,7 +125,7 @@ function* unfinishedRemovalsOf(sim: Simulation): Generator<Command> {
     if (stack.nodes.includes(node) || !(isMember || machine.active)) continue;
     const isPossible =
       machine.isReachable && cluster.machines.every((each) => each === machine || isSound(each));
-    if (isMember && isPossible) yield () => sim.removeNode(hostname, "reset");
+    if (isMember && isPossible) yield removalOf(sim, hostname);
     else stack.nodes.push(node);
   }
 }
