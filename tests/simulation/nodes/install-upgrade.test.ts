@@ -1,8 +1,10 @@
 /** What happens between an upgrade's installation and its reboot. */
 import { expect, test } from "vitest";
 import { ClientError } from "../../../lib/util/errors.ts";
+import { moduleDocument } from "../model/extensions.ts";
 import { noAnswer } from "../model/process.ts";
 import { Simulation } from "../simulation.ts";
+import { bare, declare, equip, equipped } from "../support/extensions.ts";
 import {
   converge,
   disruptionsOf,
@@ -70,6 +72,15 @@ test.each(["install w1", "installed w1"])("a run that is killed after %s resumes
   await sim.up();
   await converge(sim);
   expect(w1.installations).toBe(1);
+});
+
+test("an installation that was cut short is repeated, although the config needs it", async () => {
+  const sim = await equipped(bare, { controlPlane: 1, workers: 1, on: /w/ });
+  declare(sim, equip(["drbd"], moduleDocument("drbd", "usermode_helper=disabled")), /w/);
+  sim.after("install w1", () => sim.kill());
+  expect((await sim.up()).outcome).toBe("killed");
+  await converge(sim);
+  expect([sim.machine("w1").installations, sim.isCordoned("w1")]).toEqual([1, false]);
 });
 
 test("a node that reboots while its installation is being recorded gets it once", async () => {
