@@ -8,8 +8,8 @@ import { forgetUndoneChange } from "../gates/baseline/write.ts";
 import type { Gates } from "../gates/gates.ts";
 import { onlyUndoes } from "../halt/reverts.ts";
 import { decideRollback, type RollbackDecision } from "../health/rollback.ts";
-import type { Baseline } from "../model/baseline.ts";
-import { conditionId, failing, isBroken } from "../model/conditions.ts";
+import { type Baseline, hasChangedRelease } from "../model/baseline.ts";
+import { conditionId, failing, isBroken, isProbe } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { stateIdOf } from "../model/skips.ts";
 import { tryApi } from "../observe/kubernetes.ts";
@@ -121,8 +121,7 @@ async function rollBackIfBetter(context: Context, attempt: Attempt, gates: Gates
   });
   if (decision !== "roll-back") {
     const kept: Stop = { ...stop, code: "not-rolled-back", about: reasonsToKeep[decision] };
-    const awaitsDowngrade = isOlder(node.talosVersion, observedNode.talosVersion);
-    return new StopError(withRemedies(kept, awaitsDowngrade ? [continueWithDowngrade] : []));
+    return new StopError(withRemedies(kept, await adviseRerun(context, attempt, cause)));
   }
 
   const about = describePaths(observedNode.active, change.config);
@@ -149,8 +148,27 @@ async function rollBackIfBetter(context: Context, attempt: Attempt, gates: Gates
   }
 }
 
+/** Advises another run if the rest of the undo may cure a node that keeps its failed config. */
+async function adviseRerun(context: Context, { target }: Attempt, { faults }: VerificationError) {
+  const awaitsDowngrade = isOlder(target.node.talosVersion, target.observedNode.talosVersion);
+  // A run that begins without the API cannot put a release before the nodes. The next run can.
+  const awaitsRelease =
+    target.situation === "api-down" &&
+    faults.every(isProbe) &&
+    hasChangedRelease(await tryApi(context, readBaseline));
+  return [
+    ...(awaitsDowngrade ? [continueWithDowngrade] : []),
+    ...(awaitsRelease ? [continueWithRelease] : []),
+  ];
+}
+
 const continueWithDowngrade = repair(
   "The node still runs the newer Talos, which may be the cause. To downgrade it, run this again.",
+);
+
+const continueWithRelease = repair(
+  "The Kubernetes API is back, but a release that the rollout has changed may be the cause. If " +
+    "you have undone or fixed that release, run this again, which applies it first.",
 );
 
 const reasonsToKeep = {
