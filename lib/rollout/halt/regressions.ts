@@ -473,7 +473,13 @@ export function mayClear(
 /** Computes the state of each workload, taking into account which nodes the rollout has changed. */
 export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const compared = comparedNodes(baseline, health);
-  const scope = { compared, changed: changedNodesIn(baseline), now: health.readAt };
+  // A release's rolling update stops at its first bad pod, so pausing that pod's node would hide
+  // all of the damage.
+  const paused = {
+    hostnames: baseline.joined.filter((hostname) => !health.joined.includes(hostname)),
+    releases: (baseline.releases ?? []).flatMap((each) => (each.isRolledOut ? [] : each.name)),
+  };
+  const scope = { compared, changed: changedNodesIn(baseline), paused, now: health.readAt };
   // Look for vanished and flapping pods only after upgrades. A new config may remove a node's label
   // on purpose, and a kubelet that restarts resets the readiness of its pods.
   const upgraded = compared.filter((node) => hasUpgraded(baseline, node));

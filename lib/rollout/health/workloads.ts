@@ -132,6 +132,8 @@ interface Scope {
   readonly compared: readonly string[];
   /** On these nodes, a pod that keeps crashing is unavailable even if it runs for minutes. */
   readonly changed: readonly string[];
+  /** A pod of one of these releases must not crash on these paused nodes either. */
+  readonly paused?: { readonly hostnames: readonly string[]; readonly releases: readonly string[] };
   readonly now: number;
 }
 
@@ -147,21 +149,29 @@ export function workloadsIn(
     const name = nodeNameIn(pod);
     return name && hostnameOfNode(nodes, name);
   };
-  const toWorkloadPod = (kind: string, pod: Pod): WorkloadPod => {
+  const toWorkloadPod = (
+    { kind, release }: Pick<Workload, "kind" | "release">,
+    pod: Pod,
+  ): WorkloadPod => {
     const hostname = hostnameOf(pod);
+    const { hostnames = [], releases = [] } = scope.paused ?? {};
+    const isWatched = hostnames.includes(hostname ?? "") && releases.includes(release ?? "");
+    const crashesWhilePaused = isWatched && failsByCrashing(pod, scope.now);
     return {
       id: (kind === "DaemonSet" && hostname) || digestOf(pod.metadata.name),
       hostname,
       mayFlap: mayBeFlapping(pod, scope.now),
       isUnsteady: isUnsteady(pod, scope.now),
-      ...stateOf(pod, hostname, scope, bootTimes?.get(hostname ?? "")),
+      ...(crashesWhilePaused
+        ? { state: "failed" }
+        : stateOf(pod, hostname, scope, bootTimes?.get(hostname ?? ""))),
     };
   };
   const toWorkload = (
     workload: Omit<Workload, "unavailable" | "pods" | "cause">,
     own: readonly Pod[],
   ): Workload => {
-    const judged = own.map((object) => ({ object, pod: toWorkloadPod(workload.kind, object) }));
+    const judged = own.map((object) => ({ object, pod: toWorkloadPod(workload, object) }));
     const down = judged.filter(({ pod }) => !isAvailable(pod));
     // Prefer to quote a pod that has failed: it explains more than a pod that is being moved.
     const quoted = down.find(({ pod }) => hasFailed(pod)) ?? down[0];
@@ -239,6 +249,10 @@ function availableStateOf(pod: Pod, now: number, bootedAt: number | undefined): 
   if (!hasCrashedRecently(pod, now, bootedAt)) return "working";
   return hasOutlivedCrashes(pod, now, bootedAt) ? "recovered" : "restarted";
 }
+
+/** Whether a pod is down after a crash, or between two. A node that is down causes neither. */
+const failsByCrashing = (pod: Pod, now: number) =>
+  !isTerminating(pod) && (isPodReady(pod) ? isCrashLooping : hasCrashedRecently)(pod, now);
 
 const isOutside = (hostname: string | undefined, { compared }: Scope) =>
   hostname !== undefined && !compared.includes(hostname);
