@@ -71,6 +71,8 @@ function compare(wanted: unknown, live: unknown, path: string, owners: Owner[]):
       );
   }
   const [owner] = owners;
+  // A Scale object omits a count of zero, so the API server records that as the field's removal.
+  if (!owner && path === "spec.replicas" && live === 0) return [{ type: "removed", path }];
   return owner && owners.every(isPerson) ? [{ type: "changed", path, time: owner.time }] : [];
 }
 

@@ -128,7 +128,13 @@ describe("an upgrade puts back", () => {
     [
       "kubectl scale",
       workload(),
-      owned(workload({}, { replicas: 0 }), scaledBy("kubectl")),
+      owned(workload({}, { replicas: 1 }), scaledBy("kubectl")),
+      "(spec.replicas)",
+    ],
+    [
+      "kubectl scale to zero, after which the field has no manager",
+      workload(),
+      owned(workload({}, { replicas: 0 })),
       "(spec.replicas)",
     ],
   ])("%s", async (_, stored, live, path) => {
@@ -231,10 +237,12 @@ describe("no drift is", () => {
     expect(await planFor(clients)).toEqual(nothing);
   });
 
-  test("kubectl scale under an autoscaler", async () => {
+  test.each([
+    ["kubectl scale", owned(workload({}, { replicas: 9 }), scaledBy("kubectl"))],
+    ["a count of zero", owned(workload({}, { replicas: 0 }))],
+  ])("%s under an autoscaler", async (_, live) => {
     const items = [{ spec: { scaleTargetRef: { kind: "Deployment", name: "dns" } } }];
     const list = { "/apis/autoscaling/v2/namespaces/system/horizontalpodautoscalers": { items } };
-    const live = owned(workload({}, { replicas: 9 }), scaledBy("kubectl"));
     expect(await planFor(cluster([workload()], [live], {}, list))).toEqual(nothing);
   });
 
