@@ -179,8 +179,10 @@ async function judgeEdit(
   if (suspects.length === 0) return { fields: [], upgrade: "restores" };
 
   const patch = { method: "PATCH", patchType: "strategic-merge-patch+json" } as const;
+  const editsPorts = suspects.some((field) => /\.ports\b/.test(field.path));
+  const body = editsPorts ? wanted : withoutPorts(wanted);
   const restored = await attempt(
-    api.request<KubernetesObject>(`${path}?dryRun=All`, { ...patch, body: wanted, verbatim: true }),
+    api.request<KubernetesObject>(`${path}?dryRun=All`, { ...patch, body, verbatim: true }),
   );
   if (restored instanceof RetryableError) {
     if (!isRejection(restored)) throw restored;
@@ -196,6 +198,18 @@ async function judgeEdit(
     upgrade: losesReplica ? "risks-data" : "restores",
     restarts: replacesPods(live, restored),
   };
+}
+
+/**
+ * Removes the ports of a Service or of a workload's containers. Helm's patch leaves unchanged ports
+ * out too. A patch merges ports by number alone, so it would mix up DNS's 53/UDP and 53/TCP.
+ */
+function withoutPorts(object: KubernetesObject): KubernetesObject {
+  const areMerged = (ports: unknown) =>
+    Array.isArray(ports) && (object.kind === "Service" || ports.some((it) => it?.containerPort));
+  return JSON.parse(JSON.stringify(object), (key, value) =>
+    key === "ports" && areMerged(value) ? undefined : value,
+  );
 }
 
 async function hasAutoscaler(api: AppsApi, { kind, metadata }: KubernetesObject) {

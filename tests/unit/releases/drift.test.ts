@@ -143,6 +143,32 @@ describe("an upgrade puts back", () => {
     expect(warnings).toContain(path);
   });
 
+  const portsOf = (key: string) => ["UDP", "TCP"].map((protocol) => ({ [key]: 53, protocol }));
+  const service = (type: string) =>
+    object("v1", "Service", { spec: { type, ports: portsOf("port") } });
+  test.each([
+    [
+      "container",
+      workload({ ports: portsOf("containerPort") }),
+      owned(
+        workload({ ports: portsOf("containerPort"), image: "b" }),
+        by("kubectl-set", inContainer("image")),
+      ),
+    ],
+    [
+      "Service",
+      service("ClusterIP"),
+      owned(service("NodePort"), by("kubectl-edit", fieldsAt("spec", "type"))),
+    ],
+  ])("an edit of a %s that has one port number twice", async (_, stored, live) => {
+    const clients = cluster([stored], [live]);
+    clients.api.request.mockImplementation(async (_path, { body }) => {
+      if (JSON.stringify(body).includes('"ports"')) throw httpError(422, "Duplicate value");
+      return body;
+    });
+    expect((await planFor(clients)).upgrade).toBeDefined();
+  });
+
   test("a deleted object, but not twice in a row, because a controller may delete it", async () => {
     const stored = [settings({ a: "1" })];
     const { upgrade: description, lines } = await planFor(cluster(stored, []));
