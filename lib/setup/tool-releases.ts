@@ -11,7 +11,7 @@ export const defaultVersions = {
   // renovate: depName=kubernetes/kubernetes
   kubernetes: "v1.37.3",
   // renovate: depName=pulumi/pulumi
-  pulumi: "v3.279.0",
+  pulumi: "v3.280.0",
   // renovate: depName=helm/helm
   helm: "v4.3.0",
   // renovate: depName=getsops/sops

@@ -1,6 +1,6 @@
 module phoebe.dev/lab/tools/command-plugin
 
-go 1.26.6
+go 1.27.0
 
 require (
 	github.com/pulumi/pulumi-go-provider v1.3.0

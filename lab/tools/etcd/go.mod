@@ -1,6 +1,6 @@
 module phoebe.dev/lab/tools/etcd
 
-go 1.26
+go 1.27.0
 
 tool (
 	go.etcd.io/etcd/etcdutl/v3

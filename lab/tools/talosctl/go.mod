@@ -1,6 +1,6 @@
 module phoebe.dev/lab/tools/talosctl
 
-go 1.26.5
+go 1.27.0
 
 replace github.com/coredns/coredns => github.com/siderolabs/coredns v1.14.53
 

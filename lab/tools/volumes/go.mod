@@ -2,4 +2,4 @@
 // the dependencies, in the versions of the lab's talosctl.
 module github.com/siderolabs/talos/internal/app/machined/pkg/controllers/block/phoebe
 
-go 1.26.5
+go 1.27.0
