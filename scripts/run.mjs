@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 // Usage: node scripts/run.mjs <script> [arguments...]
 //
-// Runs one of this repository's scripts in a fresh clone. It installs the npm packages, which on
-// Linux include a supported Node.js. This file is plain JavaScript, so Node.js 20 can start it.
+// Runs one of this repository's scripts in a fresh clone. It installs the npm packages first.
+// This file is plain JavaScript, so that an old Node.js can still run it and explain the problem.
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -69,13 +69,8 @@ if (needsLab && process.platform !== "linux")
   fail("The lab needs Linux. Use a container or virtual machine.");
 if (!["linux", "darwin"].includes(process.platform))
   fail("phoebe runs on Linux and macOS. On Windows, use WSL.");
-// Only Linux gets its Node.js from npm. Elsewhere this Node.js has to run TypeScript itself.
-const isNewEnough =
-  process.platform === "linux"
-    ? Number.parseInt(process.versions.node, 10) >= 20
-    : process.features.typescript;
-if (!isNewEnough)
-  fail(`Node.js ${process.versions.node} is too old. Install version 24 from https://nodejs.org`);
+if (Number.parseInt(process.versions.node, 10) < 26)
+  fail(`Node.js ${process.versions.node} is too old. Install version 26 from https://nodejs.org`);
 
 if (!arePackagesInstalled()) installPackages();
 runScript(script, args);

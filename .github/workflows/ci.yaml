@@ -24,7 +24,7 @@ jobs:
       - &node
         uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       - run: npm test
       - run: npm run site

@@ -28,7 +28,7 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - &node
         uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - run: npm ci --ignore-scripts
       - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
       - run: npx --offline phoebe ci check "$RUNNER_TEMP/results" --base "$BASE"

@@ -62,7 +62,7 @@ jobs:
           persist-credentials: false
       # A release is built without caches, which other workflows can write.
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - name: Build the package
         run: |
           npm ci --ignore-scripts

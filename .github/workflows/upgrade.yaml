@@ -38,7 +38,7 @@ jobs:
         with: { ref: "${{ github.ref }}", fetch-depth: 0, persist-credentials: false }
       - &node
         uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
       - run: npm ci --ignore-scripts
       - id: link # npm does not link the command of phoebe's own repository.

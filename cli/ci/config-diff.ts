@@ -18,9 +18,8 @@ function distinctEdits(nodes: readonly NodeDiff[]): SharedEdit[] {
       const identity = JSON.stringify(edit);
       seen.set(identity, (seen.get(identity) ?? 0) + 1);
       const key = `${seen.get(identity)} ${identity}`;
-      const shared = found.get(key) ?? { ...edit, names: [] };
+      const shared = found.getOrInsert(key, { ...edit, names: [] });
       shared.names.push(after ?? before ?? "");
-      found.set(key, shared);
     }
   }
   return [...found.values()];

@@ -11,8 +11,6 @@ export function oncePerRun<Args extends unknown[], Result extends object>(
   const results = new WeakMap<object, Result>();
   return (...args) => {
     const run = pulumi.runtime.getMonitor() ?? globalThis;
-    const result = results.get(run) ?? create(...args);
-    results.set(run, result);
-    return result;
+    return results.getOrInsertComputed(run, () => create(...args));
   };
 }

@@ -144,7 +144,7 @@ export function openUnlinkedFile(text: string): number {
 
   const bytes = Buffer.from(text);
   // Positioned writes leave the file offset at 0. On macOS the reader shares that offset.
-  for (let offset = 0; offset < bytes.length; )
+  for (let offset = 0; offset < bytes.length;)
     offset += writeSync(descriptor, bytes, offset, bytes.length - offset, offset);
   return descriptor;
 }

@@ -61,9 +61,7 @@ const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);
 const versionOutputs = new Map<string, Promise<string>>();
 
 function readVersionOutput(path: string, args: Arguments): Promise<string> {
-  const output = versionOutputs.get(path) ?? runProgram(path, args);
-  versionOutputs.set(path, output);
-  return output;
+  return versionOutputs.getOrInsertComputed(path, () => runProgram(path, args));
 }
 
 async function findProblem(name: ToolName, declaredVersion?: string): Promise<string | undefined> {

@@ -102,8 +102,8 @@ function withCachedReads(api: AppsApi): AppsApi {
     get: (...args) => api.get(...args),
     request: (...args) => api.request(...args),
     find<T>(...[path, options]: Parameters<AppsApi["find"]>) {
-      if (!answers.has(path)) answers.set(path, api.find(path, options));
-      return answers.get(path) as Promise<T | undefined>;
+      const answer = answers.getOrInsertComputed(path, () => api.find(path, options));
+      return answer as Promise<T | undefined>;
     },
   };
 }

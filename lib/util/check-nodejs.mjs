@@ -1,6 +1,5 @@
 // Loaded before the Pulumi program and the CLI. It is plain JavaScript, so that an old Node.js
 // can still run it and explain the problem.
-import { existsSync } from "node:fs";
 import module from "node:module";
 import { fileURLToPath } from "node:url";
 
@@ -12,23 +11,16 @@ if (process.platform === "win32") {
   process.exit(1);
 }
 
-const nodeModules = fileURLToPath(new URL("../../node_modules", import.meta.url));
-
-// Keep this in sync with `engines` in package.json. These versions run TypeScript without a flag.
-const [major, minor] = process.versions.node.split(".").map(Number);
-const isSupported = major >= 24 || (major === 22 && minor >= 18);
-
-if (!isSupported) {
-  const bundled = `${nodeModules}/node-linux-${process.arch}/bin`;
-  const fix = existsSync(bundled)
-    ? `To use the one that npm installed: export PATH="${bundled}:$PATH"`
-    : "Install it from https://nodejs.org";
+// Keep this in sync with `engines` in package.json, and with scripts/run.mjs.
+if (Number.parseInt(process.versions.node, 10) < 26) {
   process.stderr.write(
-    "phoebe needs Node.js 22 (22.18 or later), or 24 or later. " +
-      `${process.execPath} is ${process.versions.node}.\n${fix}\n`,
+    `phoebe needs Node.js 26 or later. ${process.execPath} is ${process.versions.node}.\n` +
+      "Install it from https://nodejs.org\n",
   );
   process.exit(1);
 }
+
+const nodeModules = fileURLToPath(new URL("../../node_modules", import.meta.url));
 
 // Pulumi passes --monitor to the program.
 const isProgram = process.argv.includes("--monitor");

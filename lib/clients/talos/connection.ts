@@ -92,7 +92,7 @@ async function exchange(
 
 function splitMessages(body: Buffer): Buffer[] {
   const messages: Buffer[] = [];
-  for (let rest = body; rest.length > 0; ) {
+  for (let rest = body; rest.length > 0;) {
     const end = rest.length < prefixBytes ? Infinity : prefixBytes + rest.readUInt32BE(1);
     if (rest[0] !== 0 || end > rest.length) throw new Error("the answer is damaged");
     if (messages.length === maxMessages) throw new Error("the answer is too large");

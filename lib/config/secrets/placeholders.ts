@@ -92,7 +92,7 @@ export function replaceValues(
 ): string {
   const lines = config.split("\n");
   const output: string[] = [];
-  for (let start = 0; start < lines.length; ) {
+  for (let start = 0; start < lines.length;) {
     const [, indent = "", key = "", value = ""] = linePattern.exec(lines[start] ?? "") ?? [];
     const isBlock = /^[|>][-+\d]*$/.test(value);
     const parentColumn = key ? indent.length : indent.length - "- ".length;

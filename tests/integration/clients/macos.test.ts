@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { readFileSync, symlinkSync } from "node:fs";
-import { createSecureServer } from "node:http2";
+import { createSecureServer, type ServerHttp2Stream } from "node:http2";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -31,7 +31,7 @@ async function startTalos(address: string, version: string) {
     cert: read("node.crt"),
     key: String(read("node.key")).replaceAll("ED25519 ", ""),
   };
-  const server = createSecureServer(tls).on("stream", (stream, headers) => {
+  const server = createSecureServer(tls).on("stream", (stream: ServerHttp2Stream, headers) => {
     const method = String(headers[":path"]).replace(/.*\//, "");
     methods.push(method);
     const message = field(

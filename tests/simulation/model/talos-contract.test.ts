@@ -26,7 +26,7 @@ function subjectOf(sim: Simulation, { talos, clock, signal }: Context): Subject 
       end();
     },
     async eventually(attempt) {
-      for (const deadline = clock.now() + 300; clock.now() < deadline; ) {
+      for (const deadline = clock.now() + 300; clock.now() < deadline;) {
         try {
           return await attempt();
         } catch {

@@ -130,7 +130,7 @@ test("--help loads no package except commander", async () => {
   expect(new Set(stderr.match(/(?<=node_modules\/)[^/]+/g))).toEqual(new Set(["commander"]));
 });
 
-test.each(["20.19.0", "22.17.1", "22.18.0", "23.5.0", "24.0.0", "26.1.0"])(
+test.each(["22.18.0", "25.9.0", "26.0.0", "28.1.0"])(
   "the start-up check agrees with package.json's engines on Node.js %s",
   async (version) => {
     const pretend = preload(
