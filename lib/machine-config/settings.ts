@@ -25,8 +25,6 @@ import { machineRows } from "./settings/machine.ts";
 import { networkRows } from "./settings/network.ts";
 import type { Setting } from "./settings/row.ts";
 
-export type { Setting } from "./settings/row.ts";
-
 const table = { ...machineRows, ...kubeletRows, ...networkRows, ...clusterRows };
 
 /** The name of a row, such as `kubeletImage`. */

@@ -34,13 +34,9 @@ export async function signIn(environment: NodeJS.ProcessEnv = process.env): Prom
   if (token) registerSecrets([token]);
   const { default: sdk } = await import("@1password/sdk");
   const auth = token || new sdk.DesktopAuth(account as string);
-  // The SDK prints a stack trace if it cannot load the desktop app's library, and then also throws.
-  const printError = console.error;
-  console.error = () => {};
   const client = callSdk(() =>
     sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }),
   );
-  console.error = printError;
   return client.catch((error: UserError) => {
     if (!token) error.message += ` In the desktop app, ${appSetting}.`;
     throw error;
@@ -125,7 +121,7 @@ function explainSdkError(message: string): string {
       "1Password cannot be reached. Check your network, HTTPS_PROXY if you use a proxy, and " +
       "NODE_EXTRA_CA_CERTS if your company has its own CA."
     );
-  if (message.includes("Native library is not available"))
+  if (message.includes("desktop application not found"))
     return "The 1Password desktop app was not found. Install it, or set OP_SERVICE_ACCOUNT_TOKEN.";
   return `The 1Password request failed: ${message.split("\n")[0]?.replace(/\.$/, "")}.`;
 }

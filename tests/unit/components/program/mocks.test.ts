@@ -27,7 +27,7 @@ function runGuideTest(env: Record<string, string> = {}) {
   });
   mkdirSync(join(cwd, "bin"));
   symlinkSync(join(packageRoot, "node_modules/@pulumi"), join(cwd, "node_modules/@pulumi"));
-  return execa(process.execPath, ["--import=./isolate.js", "index.test.ts"], {
+  return execa(process.execPath, [`--import=${join(cwd, "isolate.js")}`, "index.test.ts"], {
     cwd,
     env: { PATH: join(cwd, "bin"), NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE, ...env },
     extendEnv: false,
