@@ -1,5 +1,5 @@
 import { createServer as createHttpServer } from "node:http";
-import { createServer as createHttpsServer } from "node:https";
+import { createSecureServer } from "node:http2";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -47,10 +47,10 @@ async function startNode(root?: Identity) {
     ca: (root ? [ca, root] : [ca]).map(pemOf),
     requestCert: true,
     rejectUnauthorized: false,
-    ALPNProtocols: ["h2", "http/1.1"],
+    allowHTTP1: true,
   };
   for (const port of [6443, 50000]) {
-    const server = createHttpsServer(tls, ({ socket }, response) =>
+    const server = createSecureServer(tls, ({ socket }, response) =>
       response.end("authorized" in socket && socket.authorized ? "ok" : "anonymous"),
     );
     await listen(server, loopback, port);
