@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { exitCodes } from "../cli/exit-codes.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
+import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { packCharts } from "./chart-mirror.ts";
 import { callSimulator, isRunning, machinesOf } from "./control.ts";
@@ -19,7 +20,7 @@ import {
 } from "./folder.ts";
 import { ensureTools } from "./install-tools.ts";
 import { log } from "./log.ts";
-import { describeNewerTalos } from "./newer-talos.ts";
+import { describeNewerTalos, selectTalosctl } from "./newer-talos.ts";
 import { prepareTools } from "./prepare.ts";
 import { phoebeOfProject } from "./project.ts";
 import { labEnvironment, processEnvironment } from "./pulumi.ts";
@@ -77,7 +78,7 @@ async function startAndReport(folder: string, options: LabOptions): Promise<Star
   const names = started.standInPlugins.join(", ");
   if (names) log(`Using stand-ins for these Pulumi plugins: ${names}`);
   reportEndpoint(started);
-  for (const note of describeNewerTalos(started.cluster)) log(`Simulating ${note}`);
+  for (const note of describeNewerTalos(started.cluster, started.talosctl)) log(note);
   const { restored } = started;
   if (restored) console.log(`Restored ${restored.objects} objects of ${restored.kinds} kinds.`);
   return started;
@@ -130,7 +131,7 @@ export async function build(
   const declared = await readDeclaredSettings(folder, lab);
   const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   reportEndpoint({ cluster, replacedEndpoint });
-  await prepareTools(folder, lab, cluster);
+  await prepareTools(folder, lab, cluster, await selectTalosctl(declaredTalosVersions(cluster)));
   await packCharts(cluster, declared.settings);
   if (options.all) await ensureTools([...kubernetesVersions().map(kubernetes), helmCli(4)]);
 }

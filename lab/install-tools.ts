@@ -1,19 +1,20 @@
 /** Fills the tool cache. */
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import pMap from "p-map";
 import { ChecksumError, downloadInto, NotPublishedError } from "../lib/clients/net/download.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
-import { truncateToMinor } from "../lib/util/versions.ts";
 import { buildInto, hasUsableGo } from "./go.ts";
 import { lock } from "./lock.ts";
 import { log, withStatus } from "./log.ts";
 import { fromMirror, isOnline } from "./publishers.ts";
+import { writeScript } from "./shell.ts";
 import {
   folderOf,
   goToolchain,
   kubernetesVersions,
+  simulatedTalos,
   type Tool,
-  talosctl,
   toolCache,
 } from "./tools.ts";
 
@@ -29,10 +30,15 @@ export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
  * @throws {UserError} If a checksum is wrong, a version does not exist, or a build fails.
  * @throws {UncheckedError} If a tool that cannot be built cannot be downloaded at the moment.
  */
-export async function ensureTools(tools: readonly Tool[]): Promise<void> {
+export async function ensureTools(wanted: readonly Tool[]): Promise<void> {
+  const tools = wanted.flatMap((tool) => (tool.script ? [tool.script.runs, tool] : [tool]));
   if (!tools.some(isMissing)) return;
   const release = await lock(toolCache, "waiting for another lab to install its tools");
   try {
+    for (const tool of tools.filter(isMissing)) {
+      const { script } = tool;
+      if (script) await install(tool, (to) => writeScript(join(to, script.program), script.lines));
+    }
     // These come first, so that the user does not wait minutes for others before one fails.
     for (const tool of tools) if (isMissing(tool) && !tool.source) await requireDownload(tool);
     await pMap(tools.filter(isMissing), tryDownload);
@@ -105,7 +111,7 @@ async function requireDownload(tool: Tool): Promise<void> {
       throw new UserError(`${title} is not published. Check the version. ${message}`);
     throw new UncheckedError(
       `${title} could not be downloaded and cannot be built. Without internet access, the lab ` +
-        `supports Talos up to ${truncateToMinor(talosctl().version)}, and Kubernetes ` +
+        `supports Talos up to ${simulatedTalos}, and Kubernetes ` +
         `${kubernetesVersions().join(" and ")}. ${message}`,
     );
   }
@@ -120,7 +126,7 @@ function build(tool: Required<Tool>, position: string): Promise<void> {
 }
 
 /** Fills a temporary folder and renames it, so that a crash leaves no partial tool. */
-async function install(tool: Tool, fill: (folder: string) => Promise<void>): Promise<void> {
+async function install(tool: Tool, fill: (folder: string) => unknown): Promise<void> {
   const staging = `${folderOf(tool)}.unfinished`;
   rmSync(staging, { recursive: true, force: true });
   mkdirSync(staging, { recursive: true, mode: 0o700 });

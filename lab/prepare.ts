@@ -1,7 +1,6 @@
 /** Gets the tools and Pulumi plugins that a lab needs, and puts them on its PATH. */
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { packageScript, projectRoot } from "../lib/util/paths.ts";
@@ -22,7 +21,6 @@ import {
   programOf,
   pulumi,
   type Tool,
-  talosctlFor,
   toolCache,
 } from "./tools.ts";
 
@@ -35,13 +33,12 @@ import {
 export async function prepareTools(
   folder: string,
   lab: Pick<Lab, "standIns">,
-  cluster: Cluster,
+  { kubernetesVersion }: Cluster,
+  talosctl: Tool,
 ): Promise<string[]> {
   if (process.platform !== "linux")
     throw new UserError("The lab needs Linux. Run it in a Linux container or virtual machine.");
 
-  const { kubernetesVersion } = cluster;
-  const talosctl = talosctlFor(declaredTalosVersions(cluster));
   const tools = [pulumi(), talosctl, etcd(), helmCli(), kubernetes(kubernetesVersion)];
   const pulumiHome = pulumiHomeOf(lab);
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
@@ -50,7 +47,9 @@ export async function prepareTools(
   const downloadsPlugins = online && !lab.standIns;
   if (!downloadsPlugins) tools.push(...toolsToReplace(plugins));
 
-  announceSetup(tools.filter(isMissing), wanted, { online });
+  announceSetup(tools.map((tool) => tool.script?.runs ?? tool).filter(isMissing), wanted, {
+    online,
+  });
   await ensureTools(tools);
   await ensureSimulator();
   linkCommands(join(folder, "commands"), talosctl, kubernetesVersion);
@@ -106,7 +105,7 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
   const targets = {
     // A version manager's shim for Node.js would set the user's variables again.
     node: process.execPath,
-    talosctl: programOf(talosctl),
+    talosctl: programOf(talosctl, "talosctl"),
     // Helm 4 would lengthen the first run, so only `lab build --all` installs it.
     helm: process.env.LAB_HELM || programOf(helmCli(), "helm"),
     etcd: programOf(etcd()),

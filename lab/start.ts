@@ -1,6 +1,7 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { ensurePrivateFolder, writeAtomically } from "../lib/util/files.ts";
@@ -19,17 +20,20 @@ import {
 } from "./folder.ts";
 import { assignMachines, withArchitectures } from "./hardware.ts";
 import { log, withStatus } from "./log.ts";
+import { contractSettings, selectTalosctl } from "./newer-talos.ts";
 import { prepareTools } from "./prepare.ts";
 import { initStack, writeShellWrappers } from "./pulumi.ts";
 import type { Restored } from "./restore.ts";
 import { ensureSecrets } from "./secrets.ts";
 import { readDeclaredSettings } from "./settings.ts";
 import { deriveStack } from "./stack.ts";
+import type { Tool } from "./tools.ts";
 
 /** A lab whose machines are running. */
 export interface StartedLab extends LabStack {
   /** The stack's settings in the lab, with loopback addresses. */
   readonly cluster: Cluster;
+  readonly talosctl: Tool;
   /** The Pulumi plugins for which `lab/plugins` stands in. */
   readonly standInPlugins: readonly string[];
   /** Present if it started from a snapshot. */
@@ -46,14 +50,18 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
   const declared = await readDeclaredSettings(folder, { stack, project });
   const { cluster: wanted } = deriveStack(folder, lab, declared.settings);
   assignMachines(lab, withArchitectures(project, wanted), validateHardwareOption(wanted, options));
-  // The stack depends on the models of its machines, which may be new.
-  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
+  const talosctl = await selectTalosctl(declaredTalosVersions(wanted));
+  // The stack depends on its talosctl, and on the models of its machines, which may be new.
+  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, {
+    ...declared.settings,
+    ...contractSettings(talosctl, wanted),
+  });
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
   // The folder holds decrypted settings. A user's project does not ignore `.lab` by itself.
   for (const path of [labFolder({}), folder]) ensurePrivateFolder(path);
-  const standInPlugins = await prepareTools(folder, lab, cluster);
+  const standInPlugins = await prepareTools(folder, lab, cluster, talosctl);
   await packCharts(cluster, declared.settings);
   await ensureSecrets(folder, {
     project,
@@ -74,7 +82,7 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
     await withStatus("Starting the machines", "Started the machines", () => startMachines(folder));
   await initStack(folder, stack);
 
-  const started = { folder, project, stack, cluster, standInPlugins, replacedEndpoint };
+  const started = { folder, project, stack, cluster, talosctl, standInPlugins, replacedEndpoint };
   return snapshot ? { ...started, restored: await restore(started, snapshot) } : started;
 }
 

@@ -16,6 +16,7 @@ import {
 } from "../lib/setup/tool-releases.ts";
 import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
 import { minorOf, sortVersions } from "../lib/util/versions.ts";
+import { quote } from "./shell.ts";
 
 /**
  * Where tools are kept: in `LAB_TOOLS`, else in the project's `.lab/tools` if the user has created
@@ -46,6 +47,8 @@ export interface Tool {
   readonly downloads: readonly Download[];
   /** Undefined if no module pins this version. */
   readonly source?: GoSource;
+  /** For a tool that is only a shell script: its lines, and the tool that it runs. */
+  readonly script?: { readonly program: string; readonly lines: string[]; readonly runs: Tool };
 }
 
 /** Returns a tool's folder, which exists only once the tool is completely installed. */
@@ -115,9 +118,32 @@ export function talosctlFor(talosVersions: readonly string[]): Tool {
   return newest && minorOf(newest) > minorOf(pinned.version) ? talosctl(newest) : pinned;
 }
 
-/** The Talos release whose config documents and validation the simulated machines use. */
-export const simulatedTalos = () =>
-  pinnedVersion("machines", "github.com/siderolabs/talos/pkg/machinery");
+/**
+ * The newest Talos minor version whose behaviour the machines simulate. Their Talos library, and the
+ * pinned talosctl, are older.
+ */
+export const simulatedTalos = "v1.15";
+
+/**
+ * Takes the place of the talosctl of {@link simulatedTalos} where that cannot be downloaded. It is
+ * the pinned one under another version, so it generates and accepts only that one's configs.
+ */
+export function talosctlStandIn(): Tool {
+  const runs = talosctl();
+  const version = `${simulatedTalos}.0`;
+  const tag = `${version} (the lab's stand-in, which runs talosctl ${runs.version})`;
+  const lines = [
+    `[ "$1 $2" != "version --client" ] || exec echo ${quote(`Tag: ${tag}`)}`,
+    `exec ${quote(programOf(runs))} "$@"`,
+  ];
+  const digest = createHash("sha256").update(lines.join("\n")).digest("hex").slice(0, 8);
+  return {
+    name: "talosctl-stand-in",
+    version: `${version}-${digest}`,
+    downloads: [],
+    script: { program: "talosctl", lines, runs },
+  };
+}
 
 /** etcd and etcdutl. */
 export function etcd(): Tool {

@@ -12,7 +12,7 @@ import {
   helmCli,
   kubectl,
   kubernetesVersions,
-  talosctl,
+  talosctlStandIn,
   toolCache,
 } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
@@ -36,7 +36,8 @@ interface Stage {
 /** For tools that take seconds and print nothing meanwhile, so that a hang would go unnoticed. */
 const timeout = 600_000;
 
-const clientTools = [talosctl(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
+// The stand-in serves with internet access too, so that the tests render the same configs everywhere.
+const clientTools = [talosctlStandIn(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
 const toolFolders = {
   clients: clientTools.map(folderOf).join(":"),
   lab: join(root, ".lab/commands"),

@@ -3,14 +3,14 @@ import { globSync, symlinkSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import semver from "semver";
-import { programOf, talosctl, toolCache } from "../../lab/tools.ts";
+import { programOf, simulatedTalos, talosctl, toolCache } from "../../lab/tools.ts";
 import { arch } from "../../lib/setup/tool-releases.ts";
 import { sha256 } from "../../lib/util/strings.ts";
 import { project } from "./project.ts";
 import { listen } from "./proxies.ts";
 
-/** The first Talos release that the lab's pinned talosctl is too old for. */
-export const nextTalos = `v${semver.inc(talosctl().version, "minor")}`;
+/** The first Talos release for which the lab has no talosctl of its own. */
+export const nextTalos = `v${semver.inc(`${simulatedTalos}.0`, "minor")}`;
 
 /**
  * Publishes a talosctl for {@link nextTalos} and nothing else, until the test ends. It is the pinned

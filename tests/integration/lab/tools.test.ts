@@ -1,9 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
+import type { Cluster } from "../../../lib/config/schema.ts";
 import { arch } from "../../../lib/setup/tool-releases.ts";
 import { project } from "../../support/project.ts";
 import { listen } from "../../support/proxies.ts";
@@ -81,4 +82,39 @@ test.each([
   expect(error.message).toContain(message);
   expect(error instanceof UncheckedError).toBe(isUnchecked);
   expect(isMissing(tool)).toBe(true);
+});
+
+test.each([
+  ["v1.14.9", "offline", "talosctl"],
+  ["v1.15.2", "online", "talosctl"],
+  ["v1.15.2", "offline", "talosctl-stand-in"],
+  ["v1.99.0", "offline", "talosctl"],
+])("a lab with Talos %s that is %s gets %s", async (version, network, name) => {
+  await loadWithMirror();
+  const server = createServer((_, response) => response.writeHead(403).end());
+  if (network === "offline")
+    vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${await listen(server)}`);
+  const { selectTalosctl } = await import("../../../lab/newer-talos.ts");
+  expect((await selectTalosctl([version])).name).toBe(name);
+});
+
+test("talosctl's stand-in says what it is, and passes other commands to the pinned one", async () => {
+  const { ensureTools, folderOf, programOf, talosctl, talosctlStandIn } = await loadWithMirror();
+  mkdirSync(folderOf(talosctl()), { recursive: true });
+  writeFileSync(programOf(talosctl()), '#!/bin/sh\necho "pinned: $*"', { mode: 0o700 });
+  await ensureTools([talosctlStandIn()]);
+
+  const run = (...args: string[]) =>
+    execFileSync(programOf(talosctlStandIn(), "talosctl"), args, { encoding: "utf8" });
+  expect(run("version", "--client")).toMatch(/^Tag: v1.15.0 .*stand-in.* v1.14/);
+  expect(run("version", "--nodes", "a b")).toBe("pinned: version --nodes a b\n");
+});
+
+test("only the stand-in limits a stack's config contract", async () => {
+  const { talosctl, talosctlStandIn } = await loadWithMirror();
+  const { contractSettings } = await import("../../../lab/newer-talos.ts");
+  const stack = (talosContract: string) => ({ talosContract }) as Cluster;
+  expect(contractSettings(talosctlStandIn(), stack("v1.15"))).toEqual({ talosContract: "v1.14" });
+  expect(contractSettings(talosctlStandIn(), stack("v1.13"))).toEqual({});
+  expect(contractSettings(talosctl("v1.15.0"), stack("v1.15"))).toEqual({});
 });
