@@ -158,7 +158,7 @@ function defineStoreSecrets(program: PhoebeCommand): void {
     .addOption(
       new Option(
         "--talos-version <version>",
-        "the Talos version for new secrets (default: the newest known)",
+        "the Talos version for new secrets (default: that of talosctl)",
       ).conflicts("from"),
     )
     .example("phoebe store-secrets stacks/home/references.yaml --vault homelab --item talos")

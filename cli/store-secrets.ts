@@ -9,7 +9,6 @@ import { type Bundle, bundleValues, readBundleFile } from "../lib/config/secrets
 import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { makeFolder } from "../lib/util/files.ts";
-import { supportedTalos } from "../lib/util/versions.ts";
 import { print } from "./print.ts";
 
 interface StoreSecretsOptions {
@@ -21,7 +20,7 @@ interface StoreSecretsOptions {
 
 /** Creates a 1Password item and a file of references to it. It overwrites neither. */
 export async function storeSecrets(file: string, options: StoreSecretsOptions): Promise<void> {
-  const { vault, item, from, talosVersion = supportedTalos.tested } = options;
+  const { vault, item, from, talosVersion } = options;
   if (existsSync(file)) throw new UserError(`${file} already exists. Choose another file.`);
   if (![vault, item].every((name) => /^[\w .-]+$/.test(name)))
     throw new UserError(

@@ -53,7 +53,7 @@ export function findNodeVersionProblem(
   );
 }
 
-/** Warns if a node's own Talos version is older than the stack's, unsupported or untested. */
+/** Warns if a node's own Talos version is older than the stack's, or unsupported. */
 export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
   return cluster.nodes.flatMap(({ talosVersion }, index) => {
     if (!talosVersion) return [];

@@ -5,10 +5,10 @@ import type { Partition } from "../clients/talos/api.ts";
 import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
-import { rememberDisruption } from "../rollout/model/context.ts";
+import { allowedIn, rememberDisruption } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { note, warn } from "../rollout/model/events.ts";
-import { refusedStopOf } from "../rollout/model/finding.ts";
+import { applyOverrides, prevents, refusedStopOf } from "../rollout/model/finding.ts";
 import { repairScopeOf, skippedGates, skipRemedies } from "../rollout/model/skips.ts";
 import { attempt, waitFor } from "../rollout/model/wait.ts";
 import {
@@ -23,6 +23,7 @@ import type { PinnedNode } from "../rollout/observe/pin.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { refuseAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterStop, otherNodeStop } from "../rollout/validation/identity.ts";
+import { refuseUnknownTalos } from "../rollout/validation/unknown-talos.ts";
 import { RetryableError } from "../util/errors.ts";
 import { downloadEtcdData } from "./backup.ts";
 
@@ -86,12 +87,12 @@ export interface IdentifiedMachine {
  * machine in maintenance mode.
  *
  * @throws {StopError} If the machine at the address is another node, another cluster's, or not
- *   the pinned one.
+ *   the pinned one, or if phoebe does not know its Talos.
  * @throws {RetryableError} If that cannot be determined.
  */
 export async function readIdentifiedMachine(
   context: Context,
-  node: PinnedNode,
+  node: PinnedNode & { readonly talosVersion?: string },
 ): Promise<IdentifiedMachine | undefined> {
   const { talos } = context;
   const observedNode = await findMachine(context, node);
@@ -110,8 +111,29 @@ export async function readIdentifiedMachine(
   ]);
   if (!isUp(status.stage)) throw new RetryableError(`it is ${status.stage}`);
   const { talosVersion, active: config } = observedNode;
-  if (hostname === node.hostname) return { bootId, talosVersion, config, partitions };
-  throw new StopError(otherNodeStop(node, hostname));
+  if (hostname !== node.hostname) throw new StopError(otherNodeStop(node, hostname));
+  assertKnownTalos(context, node, [talosVersion, node.talosVersion ?? talosVersion]);
+  return { bootId, talosVersion, config, partitions };
+}
+
+function assertKnownTalos(context: Context, node: NodeRef, versions: readonly string[]): void {
+  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const refusals = applyOverrides(refuseUnknownTalos(versions), allowed).filter(prevents);
+  if (refusals.length > 0) throw new StopError(refusedStopOf(node, refusals));
+}
+
+/**
+ * Checks the Talos of each control plane node that answers. A node's removal relies on what they
+ * report about etcd.
+ *
+ * @throws {StopError} If phoebe does not know one of their versions.
+ */
+export async function assertControlPlaneKnown(context: Context): Promise<void> {
+  const check = async (node: NodeRef) => {
+    const machine = await findMachine(context, node);
+    if (machine.state === "configured") assertKnownTalos(context, node, [machine.talosVersion]);
+  };
+  await pMap(context.cluster.controlPlane, check, { concurrency: 8 });
 }
 
 /**

@@ -17,16 +17,17 @@ export const minorPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)$/;
 /** What phoebe knows about one minor version of Talos. */
 interface TalosMinor {
   readonly talos: string;
-  /** The minor version of its default etcd. Undefined until it is known for certain. */
-  readonly etcd: string | undefined;
+  /** The minor version of its default etcd. */
+  readonly etcd: string;
   /** The newest Kubernetes that it supports. */
   readonly kubernetes: string;
 }
 
 /**
- * One row for each minor version of Talos, newest first.
+ * One row for each minor version of Talos, newest first. A row lets phoebe install, upgrade and wipe
+ * that version (rollout/validation/unknown-talos.ts), so add it only once those have worked.
  *
- * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/constants/constants.go
+ * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.15.0/pkg/machinery/constants/constants.go
  */
 const talosMinors: readonly [TalosMinor, ...TalosMinor[]] = [
   { talos: "v1.15", kubernetes: "v1.38", etcd: "3.7" },
@@ -36,11 +37,25 @@ const talosMinors: readonly [TalosMinor, ...TalosMinor[]] = [
   { talos: "v1.11", kubernetes: "v1.34", etcd: "3.6" },
 ];
 
+/** The range of the rows. */
+export const knownTalos = {
+  oldest: (talosMinors.at(-1) as TalosMinor).talos,
+  newest: talosMinors[0].talos,
+};
+
 /**
- * The minor versions of Talos that phoebe supports. Any other causes a warning, not a refusal, so
- * that an older cluster can be imported and upgraded. `tested` is the one that the tests run.
+ * The minor versions of Talos that phoebe supports. An older one causes a warning, so that its
+ * cluster can be imported and upgraded.
  */
-export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: talosMinors[0].talos };
+export const supportedTalos = { oldest: "v1.13", newest: knownTalos.newest };
+
+/** Whether a version's minor version has a row. A prerelease counts as its minor version. */
+export const isKnownTalos = (talosVersion: string) =>
+  talosMinors.some(({ talos }) => talos === truncateToMinor(talosVersion));
+
+/** Whether a version's minor version came after the newest row. */
+export const isNewerThanKnown = (talosVersion: string) =>
+  minorOf(talosVersion) > minorOf(knownTalos.newest);
 
 /** Returns the minor version of a Talos version's etcd, such as `3.7`. Undefined if it is unknown. */
 export const defaultEtcdOf = (talosVersion: string) =>
@@ -82,24 +97,20 @@ export const isMinorDowngrade = (running: string, declared: string) =>
 export const sortVersions = (versions: readonly string[]) =>
   [...new Set(versions)].sort((a, b) => Number(isOlder(b, a)) - Number(isOlder(a, b)));
 
-/** Returns the warning about a Talos version that is unsupported or untested, if it is. */
+/** Returns the warning about a Talos version that phoebe does not support, if it is one. */
 export function findSupportWarning(talosVersion: string): string | undefined {
-  const { oldest, tested, newest } = supportedTalos;
-  const minor = minorOf(talosVersion);
-  if (minor < minorOf(oldest)) {
+  const { oldest, newest } = supportedTalos;
+  if (minorOf(talosVersion) < minorOf(oldest)) {
     return (
       `${talosVersion} is older than ${oldest}, the oldest Talos that phoebe supports. Upgrade ` +
       "it, one minor version at a time, before you make other changes"
     );
   }
-  if (minor > minorOf(newest)) {
-    return (
-      `${talosVersion} is newer than ${newest}, the newest Talos that phoebe knows, so phoebe ` +
-      "cannot check that it supports kubernetesVersion. Read its release notes, or update phoebe"
-    );
-  }
-  if (minor <= minorOf(tested)) return undefined;
-  return `${talosVersion} is supported but untested: phoebe's tests run Talos ${tested}`;
+  if (!isNewerThanKnown(talosVersion)) return undefined;
+  return (
+    `${talosVersion} is newer than ${newest}, the newest Talos that phoebe knows, so installing, ` +
+    `upgrading and wiping need an override. See ${docLink("guides/upgrade.md#supported-versions")}`
+  );
 }
 
 /**

@@ -113,9 +113,10 @@ async function runGenSecrets(flag: Arguments, inputs: string[] = []): Promise<un
   return parseYaml("talosctl gen secrets", text, { secret: true });
 }
 
-/** Generates a new secrets bundle for a Talos minor version, such as `v1.14`. */
-export async function generateSecrets(talosContract: string): Promise<Bundle> {
-  const secrets = await runGenSecrets(argv`--talos-version=${talosContract}`);
+/** Generates a new secrets bundle for a Talos minor version, such as `v1.14`, or talosctl's own. */
+export async function generateSecrets(talosContract?: string): Promise<Bundle> {
+  const flag = talosContract !== undefined && argv`--talos-version=${talosContract}`;
+  const secrets = await runGenSecrets(argv`${flag}`);
   return parseWith(bundleSchema, secrets, "talosctl gen secrets", { secret: true });
 }
 

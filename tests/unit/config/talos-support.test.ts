@@ -8,7 +8,7 @@ import { clusterWarnings, parseCluster } from "../../../lib/config/cluster.ts";
 import { nodeVersionWarnings } from "../../../lib/config/node-versions.ts";
 import { endsDefaultDhcp, providesAddress } from "../../../lib/machine-config/network.ts";
 import { findOutdatedSettings } from "../../../lib/machine-config/talos-changes.ts";
-import { supportedTalos, truncateToMinor } from "../../../lib/util/versions.ts";
+import { findSupportWarning, supportedTalos } from "../../../lib/util/versions.ts";
 import { settingsOf } from "./talos-support.fixtures.ts";
 
 describe("the supported range", () => {
@@ -16,9 +16,9 @@ describe("the supported range", () => {
     ["v1.12.9", "v1.35.1", ["is older than v1.13, the oldest Talos that phoebe supports"]],
     ["v1.13.0", "v1.35.1", []],
     ["v1.14.7", "v1.37.3", []],
-    ["v1.15.0", "v1.33.0", ["is supported but untested"]],
-    ["v1.15.9", "v1.38.1", ["is supported but untested"]],
-    ["v1.16.0", "v1.20.0", ["cannot check that it supports kubernetesVersion"]],
+    ["v1.15.0", "v1.33.0", []],
+    ["v1.15.9", "v1.38.1", []],
+    ["v1.16.0", "v1.20.0", ["wiping need an override"]],
   ])("Talos %s with Kubernetes %s is valid, and warns: %j", (talos, kubernetes, expected) => {
     const warnings = clusterWarnings(parseCluster(settingsOf(talos, kubernetes)));
     expect(warnings.map(({ detail }) => detail)).toEqual(
@@ -34,7 +34,7 @@ describe("the supported range", () => {
 
   test.each([
     ["v1.13.3", "v1.12.9", "the oldest Talos that phoebe supports"],
-    ["v1.15.0", "v1.16.0", "cannot check that it supports kubernetesVersion"],
+    ["v1.15.0", "v1.16.0", "wiping need an override"],
   ])(
     "in a stack with Talos %s, a node with %s gets the warning",
     (stack, talosVersion, warning) => {
@@ -43,8 +43,8 @@ describe("the supported range", () => {
     },
   );
 
-  test("the tested version is the one that the lab pins", () => {
-    expect(truncateToMinor(talosctl().version)).toBe(supportedTalos.tested);
+  test("it has the version that the lab pins", () => {
+    expect(findSupportWarning(talosctl().version)).toBeUndefined();
   });
 
   test.each(["install", "upgrade"])("the guide %s.md states it", (guide) => {
