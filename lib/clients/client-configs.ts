@@ -11,6 +11,7 @@ import { parseYaml } from "../util/yaml.ts";
 import type { Credentials } from "./credentials.ts";
 import type { KubernetesLogin } from "./kubernetes/client.ts";
 import { tlsOptionsOf } from "./net/sockets.ts";
+import { findPostQuantumProblem } from "./talos/ca.ts";
 
 function readConfig(file: string, option: string): unknown {
   if (!existsSync(file)) throw new UserError(`${file} does not exist. Add ${option} <file>`);
@@ -20,7 +21,8 @@ function readConfig(file: string, option: string): unknown {
 /**
  * Reads the credentials of a talosconfig's current context.
  *
- * @throws {UserError} If the file is missing, or the context has no client certificate.
+ * @throws {UserError} If the file is missing, or the context has no client certificate, or a CA
+ *   that phoebe cannot work with.
  */
 export function readTalosconfigFile(file: string): Credentials {
   const content = readConfig(file, "--talosconfig");
@@ -29,6 +31,8 @@ export function readTalosconfigFile(file: string): Credentials {
   const { ca, crt, key } = (valueAt(content, "contexts", context) ?? {}) as Partial<Credentials>;
   if (!ca || !crt || !key)
     throw new UserError(`The context ${context} in ${file} has no client certificate.`);
+  const problem = findPostQuantumProblem(ca);
+  if (problem) throw new UserError(`${file}: ${problem}.`);
   return { ca, crt, key };
 }
 

@@ -4,8 +4,10 @@
  *
  * @see https://github.com/siderolabs/talos/tree/main/pkg/machinery/config/generate/secrets
  */
-import { createPrivateKey, X509Certificate } from "node:crypto";
+import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+import { findPostQuantumProblem } from "../../clients/talos/ca.ts";
 import type { Problem } from "../../util/config-error.ts";
+import { signerFor, signingKeyTypes } from "./signature.ts";
 
 interface Form {
   readonly expected: string;
@@ -32,10 +34,16 @@ const randomKey = (...sizes: number[]): Form => ({
   matches: (value) => sizes.includes(decode(value).length),
 });
 
-const privateKey = (description: string, ...types: string[]): Form => ({
+const privateKey = (description: string, isUsable: (key: KeyObject) => boolean): Form => ({
   expected: `${description} private key, as base64-encoded PEM`,
-  matches: (value) => types.includes(parsePrivateKey(value).asymmetricKeyType ?? ""),
+  matches: (value) => isUsable(parsePrivateKey(value)),
 });
+
+const authorityKey = privateKey(signingKeyTypes, (key) => signerFor(key) !== undefined);
+
+const serviceAccountKey = privateKey("an RSA or ECDSA", ({ asymmetricKeyType = "" }) =>
+  ["rsa", "ec"].includes(asymmetricKeyType),
+);
 
 const certificate: Form = {
   expected: "a certificate, as base64-encoded PEM",
@@ -64,10 +72,10 @@ const forms = new Map<string, Form>([
       matches: (value) => /^\S{16,}$/.test(value),
     },
   ],
-  ["certs.k8sserviceaccount.key", privateKey("an RSA or ECDSA", "rsa", "ec")],
+  ["certs.k8sserviceaccount.key", serviceAccountKey],
   ...authorities.flatMap((name): [string, Form][] => [
     [`${name}.crt`, certificate],
-    [`${name}.key`, privateKey("an RSA, ECDSA or Ed25519", "rsa", "ec", "ed25519")],
+    [`${name}.key`, authorityKey],
   ]),
 ]);
 
@@ -77,6 +85,9 @@ const forms = new Map<string, Form>([
  * @param values - By dotted key, such as `certs.os.key`. Absent values are not checked.
  */
 export function findBundleProblems(values: ReadonlyMap<string, string>): Problem[] {
+  const postQuantum = findPostQuantumProblem(values.get("certs.os.crt") ?? "");
+  if (postQuantum) return [{ path: "certs.os", detail: postQuantum }];
+
   const problems = [...values].flatMap(([path, value]) => {
     const form = forms.get(path);
     return !form || hasForm(value, form) ? [] : [{ path, detail: `expected ${form.expected}` }];

@@ -138,5 +138,6 @@ function deriveCredentials(
     serial: derive("serial", 15),
     notBefore: new Date(fromMs - clockSkewMs),
     notAfter: new Date(untilMs),
+    isReproducible: true,
   });
 }

@@ -4,11 +4,13 @@
  *
  * @see https://www.rfc-editor.org/rfc/rfc5280#section-4.1
  */
-import { createPublicKey, type KeyObject, sign, X509Certificate } from "node:crypto";
+import { createPublicKey, type KeyObject, X509Certificate } from "node:crypto";
 import { AsnConvert, OctetString } from "@peculiar/asn1-schema";
 import * as asn1 from "@peculiar/asn1-x509";
 import type { Credentials } from "../../clients/credentials.ts";
+import { UserError } from "../../util/errors.ts";
 import { parsePrivateKey } from "./bundle-checks.ts";
+import { signerFor, signingKeyTypes } from "./signature.ts";
 
 /** A CA's certificate and private key, each as base64-encoded PEM. */
 export type CertificateAuthority = Omit<Credentials, "ca">;
@@ -23,27 +25,26 @@ export interface CertificateRequest {
   readonly serial: Buffer;
   readonly notBefore: Date;
   readonly notAfter: Date;
+  /** If true, the same request always gives the same certificate. */
+  readonly isReproducible?: boolean;
 }
 
-/** Signature algorithms by CA key type. Talos generates Ed25519 and ECDSA; older CAs use RSA. */
-const signatureAlgorithms: Record<string, Partial<asn1.AlgorithmIdentifier>> = {
-  ed25519: { algorithm: "1.3.101.112" },
-  ec: { algorithm: "1.2.840.10045.4.3.2" }, // ecdsa-with-SHA256
-  rsa: { algorithm: "1.2.840.113549.1.1.11", parameters: null }, // sha256WithRSAEncryption
-};
-
-/** Issues a TLS client certificate. With an Ed25519 or RSA CA, the result is deterministic. */
+/**
+ * Issues a TLS client certificate.
+ *
+ * @throws {UserError} If phoebe cannot sign with the type of the CA's key.
+ */
 export function issueClientCertificate(
   ca: CertificateAuthority,
   request: CertificateRequest,
 ): Credentials {
-  const caKey = parsePrivateKey(ca.key);
-  const { asymmetricKeyType: keyType = "" } = caKey;
-  const signatureAlgorithm = new asn1.AlgorithmIdentifier(signatureAlgorithms[keyType]);
+  const signer = signerFor(parsePrivateKey(ca.key));
+  if (!signer) throw new UserError(`The key of a CA has to be ${signingKeyTypes} key.`);
+  const signatureAlgorithm = new asn1.AlgorithmIdentifier(signer.identifier);
   const tbsCertificate = buildUnsigned(ca, request, signatureAlgorithm);
 
-  const signature = sign(keyType === "ed25519" ? null : "sha256", toDer(tbsCertificate), caKey);
-  const signatureValue = Uint8Array.from(signature).buffer;
+  const sign = request.isReproducible ? signer.signDeterministically : signer.sign;
+  const signatureValue = Uint8Array.from(sign(toDer(tbsCertificate))).buffer;
   const certificate = new asn1.Certificate({ tbsCertificate, signatureAlgorithm, signatureValue });
   return {
     ca: ca.crt,

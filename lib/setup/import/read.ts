@@ -5,6 +5,7 @@ import pMap from "p-map";
 import { stringify } from "yaml";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
+import { findPostQuantumProblem } from "../../clients/talos/ca.ts";
 import { extractSecrets } from "../../config/machines/generate.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
 import { toClusterName } from "../../config/previous-tools.ts";
@@ -138,6 +139,8 @@ export async function secretsOf(config: string): Promise<Bundle> {
   const subject = "the secrets in the control plane's machine config";
   const bundle = parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
   registerSecrets(privateValuesOf(bundle));
+  const problem = findPostQuantumProblem(bundle.certs.os.crt);
+  if (problem) throw new UserError(`The cluster cannot be imported: ${problem}.`);
   return bundle;
 }
 

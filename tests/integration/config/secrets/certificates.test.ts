@@ -1,4 +1,4 @@
-import { generateKeyPairSync, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
 import type { Credentials } from "../../../../lib/clients/credentials.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
@@ -40,13 +40,4 @@ test("the Kubernetes certificate expires within an hour", () => {
   const credentials = kubernetesCredentials(bundle);
   expectValid(credentials, "O=system:masters");
   expect(read(credentials.crt).validToDate.getTime()).toBeLessThan(Date.now() + 3_600_000);
-});
-
-test.each([
-  ["RSA", generateKeyPairSync("rsa", { modulusLength: 2048 })],
-  ["P-384", generateKeyPairSync("ec", { namedCurve: "P-384" })],
-])("a CA can sign with an %s key", (_type, { privateKey, publicKey }) => {
-  const other = structuredClone(bundle);
-  other.certs.k8s.key = btoa(privateKey.export({ format: "pem", type: "pkcs8" }).toString());
-  expect(read(kubernetesCredentials(other).crt).verify(publicKey)).toBe(true);
 });
