@@ -64,7 +64,9 @@ function checkId(
   if (actual === id) return;
   const error = new UserError(
     `${file}: Image Factory assigned the ID ${actual} instead of ${id}, so no node was changed. ` +
-      `To see what it stored differently, open ${imageFactoryUrl}/schematics/${actual}`,
+      `To see what it stored differently, open ${imageFactoryUrl}/schematics/${actual}\n` +
+      "Before version 1.9, Image Factory stores a value of several lines differently if it starts " +
+      "with white space, or a line ends with a space. Remove that white space, or update the factory.",
   );
   throwForPulumi(error);
 }

@@ -2,7 +2,7 @@
 
 import { httpFetch } from "../clients/net/http.ts";
 import type { Stack } from "../config/load.ts";
-import { parseSchematic } from "../config/machines/schematic.ts";
+import { isSchematicWithId, parseSchematic } from "../config/machines/schematic.ts";
 import type { Observed } from "../rollout/observe/observe.ts";
 
 /** A plan does not need the answer, so it does not wait long. */
@@ -39,15 +39,8 @@ export async function findRunningSchematics(
 
 /** Returns the canonical YAML of the first candidate that is a schematic with this ID. */
 function findWithId(id: string, candidates: readonly string[]): string | undefined {
-  for (const candidate of candidates) {
-    try {
-      const schematic = parseSchematic("schematic", candidate);
-      if (schematic.id === id) return schematic.text;
-    } catch {
-      // A node can report any text.
-    }
-  }
-  return undefined;
+  const text = candidates.find((candidate) => isSchematicWithId(candidate, id));
+  return text === undefined ? undefined : parseSchematic("schematic", text).text;
 }
 
 /** Returns the answer as the only candidate, or no candidate if the request fails. */

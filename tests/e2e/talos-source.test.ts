@@ -16,10 +16,16 @@ import { packageRoot } from "../../lib/util/paths.ts";
 
 await ensureGo();
 
-async function askGo<Answer>(command: string, questions: readonly string[]): Promise<Answer[]> {
-  const cwd = join(packageRoot, "lab/machines");
-  const options = { cwd, env: goEnvironment, input: JSON.stringify(questions) };
-  return JSON.parse((await execa("go", ["run", "./upstream", command], options)).stdout);
+/** Runs the Go program in a folder of `lab/`, with the questions as its input. */
+async function askGo<Answer>(
+  folder: string,
+  args: readonly string[],
+  questions: readonly string[],
+  env: object = {},
+): Promise<Answer[]> {
+  const cwd = join(packageRoot, "lab", folder);
+  const options = { cwd, env: { ...goEnvironment, ...env }, input: JSON.stringify(questions) };
+  return JSON.parse((await execa("go", ["run", ".", ...args], options)).stdout);
 }
 
 type Schema = z.core.JSONSchema.JSONSchema;
@@ -42,7 +48,7 @@ function findDifferences(schema: Schema, fields: GoFields, prefix = ""): string[
 test("each declared field of a resource is in Talos's type", async () => {
   const names = Object.keys(resourceTypes) as ResourceType[];
   const types = names.map((name) => resourceTypes[name][1]);
-  const fields = await askGo<GoFields>("fields", types);
+  const fields = await askGo<GoFields>("machines/upstream", ["fields"], types);
   // Talos refuses a static pod without a name.
   const pod = fields[names.indexOf("staticpods")] ?? {};
   for (const path of ["metadata", "metadata.name"])
@@ -57,19 +63,18 @@ test("each declared field of a resource is in Talos's type", async () => {
 
 test("generated schematics are encoded as in Image Factory", async () => {
   const pieces = [
-    ..."aZ019 \n\t\r\0\x1b\x7f\x85\xa0\u2028é😀-?:,[]{}#&*!|>'\"%@`\\=._+~",
+    ..."aZ019 \n\t\r\0\x1b\x7f\x85\xa0\u2028\ufeffé😀-?:,[]{}#&*!|>'\"%@`\\=._+~",
     ...["  ", "\n\n", ": ", " #", "---", "...", "<<", "0x", "0o", "0b", "e", "1e3", "12:30"],
     ...["true", "Null", "y", "off", ".inf", ".NaN", "2001-02-03", "T04:05:06Z", " 4:5:6"],
     "long words ".repeat(12),
   ];
-  // Go's library wrote these in double quotes up to v4.0.0-rc.4, as phoebe and Image Factory 1.4
-  // do. The lab has rc.6, which uses single quotes.
-  const dependsOnVersion = /^(y|off|<<|[-+]?\d[\d_]*(:[0-5]?\d)+(\.[\d_]*)?)$/;
-  const text = fc
-    .string({ unit: fc.constantFrom(...pieces), minLength: 1, maxLength: 4 })
-    .filter((each) => !dependsOnVersion.test(each));
-  const value = fc.oneof(text, fc.integer(), fc.boolean());
-  const key = fc.constantFrom("configTxt", "configTxtAppend", "true", "a b");
+  const text = fc.string({ unit: fc.constantFrom(...pieces), minLength: 1, maxLength: 4 });
+  const float = fc.double({ min: -1e12, max: 1e12, noNaN: true });
+  const value = fc.oneof(text, fc.integer(), fc.boolean(), float);
+  const key = fc.oneof(
+    fc.constantFrom("configTxt", "configTxtAppend", "true", "a b"),
+    fc.string({ unit: fc.constantFrom(..."aBé019_-. "), maxLength: 3 }),
+  );
   // phoebe drops empty options before it submits a schematic, so none is generated.
   const nested = [fc.array(value, { minLength: 1 }), fc.dictionary(key, value, { minKeys: 1 })];
   const options = fc.dictionary(key, fc.oneof(value, ...nested));
@@ -84,9 +89,9 @@ test("generated schematics are encoded as in Image Factory", async () => {
   // Go's parser refuses some characters that JSON leaves unescaped.
   const hex = (character: string) => character.charCodeAt(0).toString(16).padStart(4, "0");
   const texts = (await fc.sample(schematic, { seed: 1, numRuns: 3000 })).map((each) =>
-    JSON.stringify(each).replace(/[\x7f\x85\u2028]/g, (c) => `\\u${hex(c)}`),
+    JSON.stringify(each).replace(/[\x7f\x85\u2028\ufeff]/g, (c) => `\\u${hex(c)}`),
   );
-  const expected = await askGo<string>("schematics", texts);
+  const expected = await askGo<string>("tools/schematic-encoder", [], texts, { GOWORK: "off" });
   for (const [index, each] of texts.entries())
     expect(parseSchematic("schematic.yaml", each).text).toBe(expected[index]);
 });

@@ -1,27 +1,70 @@
 /**
  * Writes YAML as Go's encoder does, because a schematic's ID is a digest of that encoder's output.
+ * Image Factory has this version of the encoder since 1.9.
  * tests/e2e/talos-source.test.ts compares the two on generated input.
  *
- * @see https://github.com/yaml/go-yaml/blob/v4.0.0-rc.4/internal/libyaml/emitter.go
+ * @see https://github.com/yaml/go-yaml/blob/v4.0.0/internal/libyaml/emitter.go
  */
 
-/** Encodes a mapping, with the keys in their given order. */
+/** Encodes a mapping, with the keys in their given order, like the fields of a Go struct. */
 export const encodeLikeGo = (mapping: object) => encodeEntries(mapping, 0);
 
-function encodeEntries(collection: object, indent: number): string {
+/** Converts each mapping in a value to a Map, with the keys in the order of an encoded Go map. */
+export function withGoMaps(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withGoMaps);
+  if (typeof value !== "object" || value === null) return value;
+  const entries = Object.entries(value).sort(([a], [b]) => compareKeys(a, b));
+  return new Map(entries.map(([key, member]) => [key, withGoMaps(member)]));
+}
+
+/**
+ * Compares two keys at their first difference. Numbers count by their value, and punctuation
+ * precedes letters, except after a digit.
+ */
+function compareKeys(a: string, b: string): number {
+  const at = a.split("").findIndex((character, index) => character !== b[index]);
+  if (at < 0 || at === b.length) return a.length - b.length;
+  const byCode = a.charCodeAt(at) - b.charCodeAt(at);
+  const [sharedDigits] = /\d*$/.exec(a.slice(0, at)) ?? [""];
+  const describe = (key: string) => ({
+    letter: Number(/^\p{L}/u.test(key.slice(at))),
+    digits: sharedDigits + /^\d*/.exec(key.slice(at))?.[0],
+  });
+  const [x, y] = [describe(a), describe(b)];
+  if (x.letter || y.letter) return (sharedDigits ? -1 : 1) * (x.letter - y.letter) || byCode;
+  return Number(x.digits) - Number(y.digits) || x.digits.length - y.digits.length || byCode;
+}
+
+function entriesOf(value: unknown): [string, unknown][] {
+  if (value instanceof Map) return [...value];
+  return typeof value === "object" && value !== null ? Object.entries(value) : [];
+}
+
+function encodeEntries(collection: unknown, indent: number): string {
   // Go indents to the next multiple of four columns, except directly after a list item's dash.
   const isList = Array.isArray(collection);
   const inner = isList ? indent + 2 : indent - (indent % 4) + 4;
-  const entries = Object.entries(collection).map(([key, value]) => {
-    const start = " ".repeat(indent) + (isList ? "-" : `${encodeString(key, inner)}:`);
-    if (typeof value === "object" && value !== null && Object.keys(value).length > 0) {
+  const entries = entriesOf(collection).map(([key, value]) => {
+    const start = " ".repeat(indent) + (isList ? "-" : `${encodeString(key, indent, inner)}:`);
+    if (entriesOf(value).length > 0) {
       const nested = encodeEntries(value, inner);
       return isList ? `${start} ${nested.slice(inner)}` : `${start}\n${nested}`;
     }
-    const text = typeof value === "string" ? encodeString(value, inner) : JSON.stringify(value);
+    const text =
+      typeof value === "string" ? encodeString(value, indent, inner) : encodeOther(value);
     return `${start} ${text}${/[\n\u2028\u2029]$/.test(text) ? "" : "\n"}`;
   });
   return entries.join("");
+}
+
+/** Go writes a float with an exponent of at least two digits if it is very small or large. */
+function encodeOther(value: unknown): string {
+  const size = typeof value === "number" ? Math.abs(value) : 0;
+  const isFloat = !Number.isInteger(size) || size >= 2 ** 64;
+  if (!isFloat || (size >= 1e-4 && size < 1e6)) return JSON.stringify(value);
+  return Number(value)
+    .toExponential()
+    .replace(/(?<=e[-+])\d$/, "0$&");
 }
 
 /** Go also escapes all characters beyond U+FFFF. */
@@ -30,16 +73,19 @@ const unprintable = /[^\t\n\x20-\x7e\xa0-\ud7ff\ue000-\ufefe\uff00-\ufffd]/u;
 /** Matches a string that cannot be written without quotes. */
 const needsQuotes = /^(---|\.\.\.|[-?]( |$)|[ #,[\]{}&*!|>'"%@`])|:( |$)| #| $|[\u2028\u2029]/;
 
-function encodeString(text: string, indent: number): string {
+/** Encodes a string whose key or dash is at the column `outer`, and further lines at `inner`. */
+function encodeString(text: string, outer: number, inner: number): string {
   const indented = (lines: string) =>
-    lines.replace(/(?<=[\n\u2028\u2029])(?=[^\n\u2028\u2029])/g, " ".repeat(indent));
-  if (unprintable.test(text) || / [\n\u2028\u2029]/.test(text)) return doubleQuoted(text);
+    lines.replace(/(?<=[\n\u2028\u2029])(?=[^\n\u2028\u2029])/g, " ".repeat(inner));
+  if (unprintable.test(text)) return doubleQuoted(text);
   if (text.includes("\n")) {
-    if (text.endsWith(" ") || text.trim() === "") return doubleQuoted(text);
+    if (text.trim() === "") return doubleQuoted(text);
+    const indicator = /^[\n\u2028\u2029]*[ \t]/.test(text) ? inner - outer : "";
     const [breaks] = /[\n\u2028\u2029]{0,2}$/.exec(text) ?? [""];
-    return indented(`|${text.startsWith(" ") ? 4 : ""}${["-", "", "+"][breaks.length]}\n${text}`);
+    return indented(`|${indicator}${["-", "", "+"][breaks.length]}\n${text}`);
   }
-  if (/\t|[\u2028\u2029] /.test(text) || looksLikeOtherType(text)) return doubleQuoted(text);
+  if (/\t|[\u2028\u2029] | [\u2028\u2029]/.test(text) || looksLikeOtherType(text))
+    return doubleQuoted(text);
   return needsQuotes.test(text) ? `'${indented(text.replaceAll("'", "''"))}'` : text;
 }
 
@@ -49,9 +95,12 @@ const escapes: Readonly<Record<string, string>> = {
 };
 
 function doubleQuoted(text: string): string {
+  // After a leading byte order mark, Go takes every character for one.
+  const escapesAll = text.startsWith("\ufeff");
   const characters = [...text].map((character) => {
     if (escapes[character]) return `\\${escapes[character]}`;
-    if (!unprintable.test(character)) return character;
+    if (!escapesAll && !unprintable.test(character)) return character;
+    if (character === "\xa0") return "\\_";
     const hex = (character.codePointAt(0) ?? 0).toString(16).toUpperCase();
     if (hex.length <= 2) return `\\x${hex.padStart(2, "0")}`;
     return hex.length <= 4 ? `\\u${hex.padStart(4, "0")}` : `\\U${hex.padStart(8, "0")}`;

@@ -4,13 +4,13 @@ import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
 import { readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
-import { isMapping, sortKeys } from "../../util/values.ts";
+import { isMapping } from "../../util/values.ts";
 import { parseYaml } from "../../util/yaml.ts";
 import { findAmbiguous } from "../../util/yaml-dialect.ts";
 import { scalarsIn } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { isEncrypted, locationOf } from "../secrets/references.ts";
-import { encodeLikeGo } from "./go-yaml.ts";
+import { encodeLikeGo, withGoMaps } from "./go-yaml.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
@@ -103,6 +103,7 @@ function readSchematic(root: string, file: string | undefined): DeclaredSchemati
   if (text !== undefined) {
     const schematic = parseSchematic(file, text);
     assertNoReferences(file, text);
+    assertNoRepeatedExtension(schematic);
     return schematic;
   }
   const detail = "there is no such file";
@@ -119,6 +120,30 @@ function assertNoReferences(file: string, text: string): void {
   if (problems.length > 0) throw new ConfigError(file, problems);
 }
 
+/** A node may still run such a schematic, so only a declared one is checked. */
+function assertNoRepeatedExtension({ file, extensions }: DeclaredSchematic): void {
+  const problems = extensions.flatMap((name, index) => {
+    if (extensions.indexOf(name) === index) return [];
+    const path = `customization.systemExtensions.officialExtensions[${index}]`;
+    const detail = "is already listed, and Image Factory refuses a repeated extension. Remove it";
+    return [{ path, value: name, detail }];
+  });
+  if (problems.length > 0) throw new ConfigError(file, problems);
+}
+
+/**
+ * Whether a text is a valid schematic with this ID. Image Factory before 1.9 encoded some values
+ * differently. The schematics that it stored then keep their IDs, which are digests of those texts.
+ */
+export function isSchematicWithId(text: string, id: string): boolean {
+  try {
+    return [parseSchematic("a schematic", text).id, sha256(text)].includes(id);
+  } catch {
+    // A node can report any text.
+    return false;
+  }
+}
+
 /** Reads a schematic, and computes its ID as Image Factory does. */
 export function parseSchematic(file: string, text: string): DeclaredSchematic {
   const content = parseYaml(file, text, { marksAmbiguous: true }) ?? {};
@@ -129,11 +154,7 @@ export function parseSchematic(file: string, text: string): DeclaredSchematic {
     customization ?? {};
   // Image Factory encodes keys in this order, and omits empty and default values.
   const canonical = withoutEmpty({
-    overlay: overlay && {
-      image: overlay.image,
-      name: overlay.name,
-      options: sortKeys(overlay.options),
-    },
+    overlay: overlay && { image: overlay.image, name: overlay.name, options: overlay.options },
     customization: {
       embeddedMachineConfiguration: customization?.embeddedMachineConfiguration || undefined,
       extraKernelArgs,
@@ -147,6 +168,8 @@ export function parseSchematic(file: string, text: string): DeclaredSchematic {
       diskImage,
     },
   });
+  // The overlay's own keys happen to be in alphabetical order too.
+  if (canonical.overlay) canonical.overlay = withGoMaps(canonical.overlay);
   const encoded = encodeLikeGo({ ...canonical, customization: canonical.customization ?? {} });
   return {
     id: sha256(encoded),

@@ -2,7 +2,7 @@
 
 import { dirname, join } from "node:path";
 import { plainSchematic } from "../../clients/talos/api.ts";
-import { parseSchematic } from "../../config/machines/schematic.ts";
+import { isSchematicWithId } from "../../config/machines/schematic.ts";
 import { officialFactory } from "../../config/schema.ts";
 import { customInstallerIn, factoryImage, releaseOf } from "../../machine-config/installer.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
@@ -141,10 +141,5 @@ function withNameOf(source: string | undefined, path: string, taken: readonly st
 }
 
 function hasId(text: string | undefined, id: string): boolean {
-  try {
-    return Boolean(text && parseSchematic("a schematic", text).id === id);
-  } catch (error) {
-    if (!(error instanceof UserError)) throw error;
-    return false;
-  }
+  return Boolean(text && isSchematicWithId(text, id));
 }

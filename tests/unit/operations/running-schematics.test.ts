@@ -6,6 +6,7 @@ import type { DeclaredNode } from "../../../lib/config/load.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 import { findRunningSchematics } from "../../../lib/operations/running-schematics.ts";
 import type { ConfiguredNode } from "../../../lib/rollout/observe/observe.ts";
+import { sha256 } from "../../../lib/util/strings.ts";
 
 const schematicWith = (argument: string) =>
   parseSchematic("s.yaml", `customization: { extraKernelArgs: [${argument}] }`);
@@ -56,3 +57,11 @@ test.each([undefined, declared.text])(
     expect((await find({ schematicId: old.id }, answer)).texts).toEqual([]);
   },
 );
+
+test("a schematic that Image Factory encoded differently before 1.9 is found by its old ID", async () => {
+  const stored = 'customization:\n    embeddedMachineConfiguration: "a: \\n  b: c\\n"\n';
+  const current = parseSchematic("s.yaml", stored);
+  expect(current.id).not.toBe(sha256(stored));
+  const { texts } = await find({ schematicId: sha256(stored), reportedSchematic: stored });
+  expect(texts).toEqual([current.text]);
+});

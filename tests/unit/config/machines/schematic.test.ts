@@ -57,13 +57,51 @@ test("ambiguous strings are quoted as Image Factory quotes them", () => {
 
 test.each([
   ["a ", "'a '"],
-  ["a\nb ", '"a\\nb "'],
-  ["a \nb", '"a \\nb"'],
-])("the string %j, with a space at the end of a line, is written as %s", (value, written) => {
+  ["a\nb ", "|-\n        a\n        b "],
+  ["a \nb", "|-\n        a \n        b"],
+  ["\ta\n", "|4\n        \ta"],
+  ["\n a\n", "|4\n\n         a"],
+  [" \n", '" \\n"'],
+  ["\ufeffa b", '"\\uFEFF\\x61\\x20\\x62"'],
+])("the string %j is written as %j", (value, written) => {
   const schematic = JSON.stringify({ customization: { embeddedMachineConfiguration: value } });
   expect(parseSchematic("schematic.yaml", schematic).text).toBe(
     `customization:\n    embeddedMachineConfiguration: ${written}\n`,
   );
+});
+
+test("an indented value in a list states its indentation relative to the dash", () => {
+  const schematic = JSON.stringify({ customization: { extraKernelArgs: [" a\n"] } });
+  expect(parseSchematic("schematic.yaml", schematic).text).toContain("- |2\n           a\n");
+});
+
+test("an overlay's options have Go's order of keys, and its notation of floats", () => {
+  const options = { pin10: 0.00002, pin9: 2500000.5, pinA: 0.5, pin_: 3000000, 7: true, "-": 1 };
+  const overlay = { image: "i", name: "n", options };
+  const { text } = parseSchematic("schematic.yaml", JSON.stringify({ overlay }));
+  expect(text.match(/(?<=^ {8}).+/gm)).toEqual([
+    "'-': 1",
+    '"7": true',
+    "pin_: 3000000",
+    "pin9: 2.5000005e+06",
+    "pin10: 2e-05",
+    "pinA: 0.5",
+  ]);
+});
+
+describe("a repeated extension", () => {
+  const text = "customization: { systemExtensions: { officialExtensions: [a/b, a/c, a/b] } }";
+
+  test("is refused in a declared schematic, as the factory would", () => {
+    const cluster = parseCluster({ ...defaultSettings, schematic: "schematic.yaml" });
+    expect(() => readSchematics(project({ "schematic.yaml": text }), cluster)).toThrow(
+      /officialExtensions\[2\].*a\/b.*repeated extension/,
+    );
+  });
+
+  test("is read in the schematic that a node still runs", () => {
+    expect(parseSchematic("schematic", text).extensions).toHaveLength(3);
+  });
 });
 
 test("an unknown key is refused, as the factory would", () => {
