@@ -4,8 +4,8 @@ import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
 import { findOverrideProblem, overrideKinds } from "../../lib/config/overrides.ts";
 import { nameOfFault } from "../../lib/rollout/health/faults.ts";
 import { readKnownData } from "../../lib/rollout/observe/data/volumes.ts";
-import { findUncheckedDrivers } from "../../lib/rollout/plan/batch-size.ts";
 import { riskOf } from "../../lib/rollout/stop/remedy-text.ts";
+import { findUncheckedDrivers } from "../../lib/rollout/validation/unchecked-storage.ts";
 import { storageSystems } from "../../lib/storage/systems.ts";
 
 describe.each(storageSystems)("$name", (system) => {

@@ -5,14 +5,12 @@ import { changesBetween } from "../../machine-config/parse.ts";
 import { minorOf } from "../../util/versions.ts";
 import { Gates } from "../gates/gates.ts";
 import { adviseSkipping, type GateRequest, gatesThatNeedApi, isSkipped } from "../gates/select.ts";
-import { assertStorageIsChecked } from "../gates/unchecked-storage.ts";
 import { disruptedBy, type NodeChange } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Disruption } from "../model/gate-table.ts";
 import { listNodes, withApi } from "../observe/kubernetes.ts";
 import { skipScopeOf } from "../validation/allowed.ts";
-import { waysToUpdate } from "../validation/unchecked-storage.ts";
 import { type ChangeTarget, hasApi } from "./change-target.ts";
 import type { Attempt } from "./pending-change.ts";
 import { apiIsBack, assertAsPlanned } from "./pending-change.ts";
@@ -38,6 +36,7 @@ export async function selectGates(context: Context, attempt: Attempt): Promise<G
     hasApi: hasApi(situation),
     newVersion: newVersionOf(target, change),
     reboots: disruptedBy(change) === "reboot",
+    runReboots: target.runReboots,
     wasUnverified: situation === "unverified",
     change: rolloutChange,
     assertUnchanged: () => assertAsPlanned(context, attempt),
@@ -85,17 +84,4 @@ function disruptionOf(target: ChangeTarget, change: NodeChange): Disruption {
   const mayRepairApi = isDisruptiveEdit || isImageWithoutNewMinor;
   if (situation === "api-down" && isControlPlane(node) && mayRepairApi) return "outage";
   return change.type === "config" ? change.mode : change.type;
-}
-
-/**
- * Counts a repair's reboot with those of the earlier repairs. The plan may not have seen the storage
- * drivers, and the `preflight` step comes too late.
- */
-export async function assertRepairMayReboot(
-  context: Context,
-  { target, change }: Attempt,
-): Promise<void> {
-  const { node, otherRepairs, situation } = target;
-  if (disruptedBy(change) === "reboot" && otherRepairs && hasApi(situation))
-    await assertStorageIsChecked(context, [...otherRepairs.rebooted, node], waysToUpdate);
 }

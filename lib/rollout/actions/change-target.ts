@@ -1,5 +1,6 @@
 /** The node that is about to be changed, and the situation in which its change was planned. */
 
+import type { RunReboots } from "../gates/select.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import type { NodePulls } from "../model/plan.ts";
@@ -35,6 +36,7 @@ export interface ChangeTarget {
   readonly isNewCluster?: boolean;
   /** Undefined outside a rollout: in a new cluster, and during a restore. */
   readonly batch: Batch | undefined;
+  readonly runReboots?: RunReboots;
   /** Present in the `repair` step, which may postpone the verdict on the node. */
   readonly otherRepairs?: OtherRepairs;
 }

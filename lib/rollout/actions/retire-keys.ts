@@ -92,7 +92,7 @@ async function readRunningConfig(context: Context, node: NodeRef, ifBlank: strin
   if (active === undefined) return ifBlank;
 
   // An API server reads its keys only when it starts. One that is down starts with the active keys.
-  await waitForStaticPodRendering(context, node, active);
+  await waitForStaticPodRendering(context, node);
   const assertRestarted = async () => {
     if ((await talos.apiServerState(node.address)) === "down") return;
     const api = await anyApiServer(context);

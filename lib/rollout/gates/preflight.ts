@@ -15,7 +15,7 @@ import { type Stop, withRemedies } from "../stop/stop.ts";
 import { waysToUpdate } from "../validation/unchecked-storage.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonRemedies, withFailedCopies } from "./storage.ts";
-import { assertStorageIsChecked } from "./unchecked-storage.ts";
+import { assertDriversChecked } from "./unchecked-storage.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -28,11 +28,10 @@ const maxFailedReads = 3;
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
-  await assertStorageIsChecked(context, scope.uncheckedReboots ?? [], waysToUpdate).catch(
-    (error) => {
-      throw scope.needsRestore && error instanceof TimeoutError ? explainLostData(error) : error;
-    },
-  );
+  const reboots = { nodes: scope.uncheckedReboots ?? [], remedies: waysToUpdate };
+  await assertDriversChecked(context, reboots, { usesChecks: true }).catch((error) => {
+    throw scope.needsRestore && error instanceof TimeoutError ? explainLostData(error) : error;
+  });
   const trendsOf = trendTracker();
   const deadline = context.clock.now() + 2 * context.cluster.storageTimeoutSeconds;
   let failedReads = 0;

@@ -1,4 +1,4 @@
-/** Keeps a CI job from beginning a disruption outside the maintenance windows. */
+/** The `window` gate. It keeps a CI job from beginning a disruption outside the maintenance windows. */
 
 import { findNextOpening } from "../../config/maintenance.ts";
 import { onlyUndoes } from "../halt/reverts.ts";
@@ -8,8 +8,6 @@ import { readBaseline } from "../observe/read-baseline.ts";
 import { StopError } from "../stop/error.ts";
 import type { GateRequest } from "./select.ts";
 
-const heldDisruptions = ["restart", "reboot", "upgrade", "kubernetes"];
-
 /**
  * Checks that a window is open. A node whose change has begun is finished, and the undo of an
  * unfinished rollout goes ahead.
@@ -18,9 +16,9 @@ const heldDisruptions = ["restart", "reboot", "upgrade", "kubernetes"];
  */
 export async function assertInWindow(
   context: ReadContext,
-  { disruption, change, wasUnverified }: GateRequest,
+  { change, wasUnverified }: GateRequest,
 ): Promise<void> {
-  if (!heldDisruptions.includes(disruption) || wasUnverified) return;
+  if (wasUnverified) return;
   const opening = findNextOpening(context.cluster.windows ?? [], context.clock.now());
   if (!opening) return;
   const baseline = change && (await withApi(context, readBaseline));

@@ -58,7 +58,7 @@ export function preflightScopeOf(
 /**
  * Whether several members reboot although the storage drivers are unknown, as when the run first
  * has to repair the Kubernetes API. A `skip/lease` entry is for reboots without that API. If only
- * repairs reboot, each of them checks the drivers itself (actions/change-gates.ts).
+ * repairs reboot, their `drivers` gates have already decided.
  */
 function lacksDrivers(
   { observed, workFacts, allowedForRun }: PlanSources,

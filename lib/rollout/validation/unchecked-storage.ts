@@ -1,14 +1,48 @@
 /**
  * Limits a run to one rebooting node if a storage driver may keep replicas on the nodes, and nothing
- * shows when they have caught up.
+ * shows when they have caught up. The `drivers` gate enforces this rule, and the plan predicts it.
  */
 
 import { overrideFor } from "../../config/checks.ts";
+import type { HealthCheck } from "../../config/health-checks.ts";
+import { storageSystems } from "../../storage/systems.ts";
 import { pluralize } from "../../util/strings.ts";
 import { type Allowed, applyOverrides, type Finding, refusal, warning } from "../model/finding.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
 import { runbook } from "../stop/catalog.ts";
 import { edit, type Remedy } from "../stop/remedy.ts";
+
+/**
+ * The storage drivers that need no entry in `phoebe:healthChecks`. Any other driver may replicate
+ * data between nodes.
+ */
+const exemptDrivers = [
+  // The `storage` gate waits for these drivers' systems.
+  ...storageSystems.flatMap(({ csiDrivers }) => csiDrivers),
+  // A volume is on one node, so no other node has a replica to rebuild.
+  /^(local|hostPath|directpv-min-io)$/,
+  /^((local|zfs)\.csi\.openebs\.io|topolvm\.io)$/,
+  // The data is on a file server, a hypervisor or a cloud's disks.
+  /^(nfs|(nfs|smb)\.csi\.k8s\.io|csi\.san\.synology\.com|org\.democratic-csi\..*)$/,
+  /^(csi\.proxmox\.sinextra\.dev|csi\.vsphere\.vmware\.com|cinder\.csi\.openstack\.org)$/,
+  /^(csi\.hetzner\.cloud|e[bf]s\.csi\.aws\.com|pd\.csi\.storage\.gke\.io|\w+\.csi\.azure\.com)$/,
+];
+
+/** The kinds of Piraeus and Mayastor that look healthy while replicas are rebuilding. */
+const kindsWithoutReplicas = ["LinstorSatellite", "LinstorCluster", "DiskPool"];
+
+/** Whether the user has declared, in its description, that a health check is for a driver. */
+const covers = ({ kind, description = "" }: HealthCheck, driver: string) =>
+  description.includes(driver) && !kindsWithoutReplicas.includes(kind);
+
+/** Selects the drivers that are neither exempt nor covered by one of the user's health checks. */
+export const findUncheckedDrivers = (
+  drivers: readonly DriverUse[],
+  checks: readonly HealthCheck[],
+) =>
+  drivers
+    .filter(({ driver }) => !exemptDrivers.some((pattern) => pattern.test(driver)))
+    .filter(({ driver }) => !checks.some((check) => covers(check, driver)));
 
 /**
  * Refuses the reboots of several nodes beside an unchecked driver, and warns of a single reboot.

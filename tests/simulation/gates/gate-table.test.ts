@@ -11,14 +11,37 @@ import {
 } from "../../../lib/rollout/model/gate-table.ts";
 import { backupCheck } from "../model/addons.ts";
 import { Simulation } from "../simulation.ts";
+import { afterPlanning } from "../support/helpers.ts";
 import { isFullRun } from "../support/sample.ts";
 
-/** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
-const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
+/** Unsafe situations that have to exist before a run begins, and what else a gate needs. */
+const preparations: Partial<Record<Gate, (sim: Simulation, row: string) => unknown>> = {
   // An earlier run has halted after it broke w2's pods.
   baseline: async (sim) => {
     sim.stack.patch("breakPods", "w2");
     await sim.up();
+  },
+  checks: (sim) => {
+    sim.stack.healthChecks = [backupCheck];
+  },
+  drivers: (sim, row) => {
+    const addDriver = () => Object.assign(sim.cluster.addons, { driver: "new.example.com" });
+    if (row === "reboot") sim.stack.patch("needsReboot", "w1");
+    // A plan that knew of the driver would refuse the run itself. A restore has no plan.
+    if (row === "resync") addDriver();
+    else afterPlanning(sim, addDriver);
+  },
+};
+
+/** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
+const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
+  render: (sim) => {
+    sim.stack.patch("auditTypo", "c1");
+    sim.drift("c1", "auditTypo");
+  },
+  window: ({ stack, cluster }) => {
+    const hour = new Date(cluster.scheduler.now * 1000).getUTCHours();
+    stack.windows = [{ start: `0 ${(hour + 12) % 24} * * *`, duration: "4h", timezone: "UTC" }];
   },
   // The rollout must halt while another node is down.
   peers: (sim) => sim.inject("unreachable", "w1"),
@@ -116,14 +139,12 @@ const firstCells = gates.flatMap((gate) => cells.find((cell) => cell.gate === ga
 
 test.each(isFullRun ? cells : firstCells)(
   "$row needs the $gate gate",
-  async ({ gate, rules, trigger }) => {
+  async ({ row, gate, rules, trigger }) => {
     const run = async () => {
       const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
       sim.user.looksForStops = false;
-      if (gate === "checks") sim.stack.healthChecks = [backupCheck];
-      // This hazard takes a run of its own, so it cannot be injected in the middle of another.
-      if (gate === "baseline") await hazards.baseline?.(sim);
-      await trigger(sim, () => gate !== "baseline" && hazards[gate]?.(sim));
+      await preparations[gate]?.(sim, row);
+      await trigger(sim, () => hazards[gate]?.(sim));
     };
     await run();
 

@@ -70,3 +70,19 @@ test("a replica that recovers just before the gate's last reading has to keep wo
   expect(passed?.problems).toEqual({});
   expect([...(passed?.copies.values() ?? [])].flat()).toContain("w2");
 });
+
+test.each([
+  ["the cordon", "PATCH /api/v1/nodes/w1"],
+  ["the drain's first reading", "GET /apis/policy"],
+])("no pod is evicted if another node goes down during %s", async (_, request) => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  sim.after(
+    (call) => call.startsWith(request) && sim.isCordoned("w1"),
+    () => sim.wipe("w2"),
+  );
+  const run = await sim.up();
+  expectFailed(run, ["peer-down"]);
+  expect(disruptionsOf(run)).toEqual([]);
+  expect(sim.isCordoned("w1")).toBe(false);
+});

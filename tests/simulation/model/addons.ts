@@ -33,10 +33,12 @@ export class Addons {
   /** Whether the driver has no replicas, or the user has a health check or an override for it. */
   isAnsweredFor(run: Run): boolean {
     const { driver = "" } = this;
+    // The reboots of a restore wait for no health check.
+    const checks = run.isRestore ? [] : (run.declared.cluster.healthChecks ?? []);
     return (
       driver === "nfs.csi.k8s.io" ||
       namesIn(run).includes(`check/unchecked-storage/${driver}`) ||
-      (run.declared.cluster.healthChecks ?? []).some((each) => each.description?.includes(driver))
+      checks.some((each) => each.description?.includes(driver))
     );
   }
 

@@ -84,7 +84,8 @@ function clusterWith(setup: Setup) {
 async function drainW1(setup: Setup, checksStorage = true) {
   const { context, writes } = clusterWith(setup);
   const prepared = await prepareDrain(context, ref("w1"), { before: "reboot", checksStorage });
-  const result = await drainNode(context, ref("w1"), prepared, async () => {}).catch(
+  const checks = { confirmLease: async () => {}, recheck: async () => {} };
+  const result = await drainNode(context, ref("w1"), prepared, checks).catch(
     (error: Error) => error.message,
   );
   return { result, writes, requests: writes.map(([request]) => request) };

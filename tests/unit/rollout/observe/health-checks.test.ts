@@ -8,7 +8,7 @@ import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type HealthCheck, timeoutSecondsOf } from "../../../../lib/config/health-checks.ts";
 import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.ts";
 import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
-import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
+import { findUncheckedDrivers } from "../../../../lib/rollout/validation/unchecked-storage.ts";
 import { importTuppr } from "../../../../lib/setup/tuppr.ts";
 import { flattenStrings } from "../../../../lib/util/lines.ts";
 import { defaultSettings, project } from "../../../support/project.ts";
