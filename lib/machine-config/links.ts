@@ -92,7 +92,10 @@ export async function findLinkUses(
   const resolve = await resolverFor(documents, links);
   const addresses = readByDocument(documents, "staticAddresses");
   const dhcp = readByDocument(documents, "dhcp");
-  const configured = [...readByDocument(documents, "configuredLinks").keys()];
+  const selectors = readByDocument(documents, "selectedLinks");
+  const configured = [...readByDocument(documents, "configuredLinks").keys()].filter(
+    (id) => !selectors.get(id),
+  );
   const created = [...readByDocument(documents, "linkMembers").keys()];
 
   const ofDocuments = [...configured, ...created].map((id) => ({

@@ -40,6 +40,8 @@ export const settingsWith = <Field extends keyof Setting>(field: Field) =>
 
 const knownKinds = new Set(
   (Object.keys(settings) as SettingName[])
+    // Such a row does not say what a kind does.
+    .filter((name) => !settings[name].since)
     .flatMap((name) => pathsOf(name, "document"))
     .map((path) => path.replace(/[ .].*/, "")),
 );

@@ -15,17 +15,18 @@
  * The rows are in `settings/`. They import no package, because the CI job that formats plans
  * installs none.
  *
- * @see https://github.com/siderolabs/talos/tree/v1.14.1/pkg/machinery/config/types
+ * @see https://github.com/siderolabs/talos/tree/v1.15.0/pkg/machinery/config/types
  * @see https://docs.siderolabs.com/talos/v1.15/reference/configuration
  */
 
+import { additionRows } from "./settings/additions.ts";
 import { clusterRows } from "./settings/cluster.ts";
 import { kubeletRows } from "./settings/kubelet.ts";
 import { machineRows } from "./settings/machine.ts";
 import { networkRows } from "./settings/network.ts";
 import type { Setting } from "./settings/row.ts";
 
-const table = { ...machineRows, ...kubeletRows, ...networkRows, ...clusterRows };
+const table = { ...machineRows, ...kubeletRows, ...networkRows, ...clusterRows, ...additionRows };
 
 /** The name of a row, such as `kubeletImage`. */
 export type SettingName = keyof typeof table;

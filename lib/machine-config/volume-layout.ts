@@ -7,19 +7,20 @@
 import { isDeepStrictEqual } from "node:util";
 import { memoize } from "../util/memoize.ts";
 import { valueAt } from "../util/values.ts";
+import { minorOf } from "../util/versions.ts";
 import { bytesOf } from "./install-disk.ts";
 import { pathOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument, readSetting } from "./read.ts";
 import type { SettingName } from "./settings.ts";
-import { encryptionsIn, volumeIdOf } from "./volumes.ts";
+import { encryptionsIn, keyTypeOf, volumeIdOf, volumeKeysIn } from "./volumes.ts";
 
 /** A volume that Talos looks for at each boot, and creates if it finds none. */
 export interface WantedVolume {
   /** Talos's ID, such as `u-data` or `EPHEMERAL`, which is also the label of its partition. */
   readonly id: string;
   /** An `array` is a RAID array or a volume group, whose disks phoebe cannot work out. */
-  readonly type: "partition" | "disk" | "directory" | "array";
+  readonly type: "partition" | "disk" | "directory" | "tmpfs" | "array";
   /** A CEL expression, or a device's path. */
   readonly selector: string;
   /** Set for a volume of `machine.disks`, which Talos finds by its number instead of a label. */
@@ -40,6 +41,9 @@ const directories = ["ETCD", "CRI", "KUBELET", "LOG"];
 
 /** Whether a volume is one of Talos's own, whose IDs are in capitals. */
 export const isSystemVolume = (id: string) => /^[A-Z]+$/.test(id);
+
+/** Whether a type of volume has no partition or disk of its own, so that Talos always finds it. */
+export const needsNoDisk = (type: string | undefined) => type === "directory" || type === "tmpfs";
 
 /** Lists a config's volumes, in the order in which Talos creates them (`CompareVolumeConfigs`). */
 export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[] => {
@@ -153,9 +157,17 @@ export const hasVolume = (config: string, volume: WantedVolume) =>
 export const editsVolumes = (active: string, config: string) =>
   !isDeepStrictEqual(wantedVolumesIn(active), wantedVolumesIn(config));
 
-/** Whether a boot waits for a volume, so that the node does not start without it. */
-export const holdsUpBoot = ({ id, partitionNumber }: WantedVolume) =>
-  isSystemVolume(id) || partitionNumber !== undefined;
+/**
+ * Whether a boot waits for a volume of a config, so that the node does not start without it. From
+ * Talos 1.15 on, the container runtime also waits for each volume that has a TPM key.
+ *
+ * @see `pendingVolumes` in Talos's controllers/hardware/pcr_status.go
+ */
+export function holdsUpBoot(volume: WantedVolume, config: string, talosVersion: string): boolean {
+  if (isSystemVolume(volume.id) || volume.partitionNumber !== undefined) return true;
+  const keys = volumeKeysIn(documentsIn(config)).get(volume.id) ?? [];
+  return minorOf(talosVersion) >= minorOf("v1.15") && keys.some((key) => keyTypeOf(key) === "tpm");
+}
 
 /** Whether a selector can match only the system disk, on any machine. */
 export const needsSystemDisk = ({ selector }: WantedVolume) =>

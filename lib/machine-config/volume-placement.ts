@@ -11,7 +11,7 @@ import { isAttached, unrecognizedOn } from "./disk-contents.ts";
 import { DiskModel } from "./disk-model.ts";
 import { selectDisks } from "./install-disk.ts";
 import { growthLimitOf, minGrowthBytes } from "./volume-growth.ts";
-import { type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
+import { needsNoDisk, type WantedVolume, wantedVolumesIn } from "./volume-layout.ts";
 
 /** A machine's disks, what is on them, and which volumes Talos has set up. */
 export interface Storage {
@@ -106,7 +106,7 @@ export async function placeVolumes(
         : undefined;
     const isReady = status?.phase === "ready";
     const inUse = storage.contents.find(({ device }) => isReady && device === status.device);
-    const isInUse = inUse !== undefined || (isReady && status.type === "directory");
+    const isInUse = inUse !== undefined || (isReady && needsNoDisk(status.type));
     const formerDisk = formerDisks[volume.id];
     const search = { ...storage, volume, status, inUse, matches, formerDisk, modelOf };
     const outcome = find(search) ?? create(search, placements.find(holdsUpOthers));
@@ -141,7 +141,7 @@ export function targetsOn(disk: Disk, volume: WantedVolume, storage: Storage): r
 export function placeUnread(config: string, active: string | undefined): Placement[] {
   return wantedVolumesIn(config).map((volume) => {
     const old = active && wantedVolumesIn(active).find(({ id }) => id === volume.id);
-    const isThere = old || volume.type === "directory";
+    const isThere = old || needsNoDisk(volume.type);
     const fallback: Outcome = isThere ? { type: "kept" } : { type: "new", targets: [] };
     const outcome = (old && findConflict(old, volume)) || findBadLocator(volume) || fallback;
     const grows = !!old && growthLimitOf(volume) > growthLimitOf(old);
@@ -170,7 +170,7 @@ function find(search: Search): Outcome | undefined {
   const type = status?.phase === "ready" ? status.type : status && labelled && "partition";
   const problem = findConflict({ type }, volume) ?? findBadLocator(volume);
   if (problem) return problem;
-  if (volume.type === "directory") return { type: "kept" };
+  if (needsNoDisk(volume.type)) return { type: "kept" };
   return volume.type === "disk" ? findWholeDisk(search) : findPartition(search, labelled);
 }
 

@@ -4,6 +4,7 @@ import { hash } from "node:crypto";
 import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { isoUrl } from "../config/machines/boot-images.ts";
+import { findBootError } from "../config/machines/generate.ts";
 import { findFormCause } from "../config/machines/patches.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../machine-config/addons.ts";
@@ -63,6 +64,7 @@ export function declare(stack: OpenedStack): Declared {
     findPatch: (hostname, value) =>
       patchesOf(hostname).find(({ text }) => text.includes(value))?.file,
     findFormCause: (hostname, setting) => findFormCause(patchesOf(hostname), setting),
+    findConfigError: findBootError,
     repository: stack.repository,
     isoUrls: Object.fromEntries(
       stack.nodes.map((node) => [node.hostname, isoUrl({ ...stack, ...node })]),

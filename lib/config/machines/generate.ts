@@ -81,6 +81,14 @@ export async function validateConfig(
   }
 }
 
+/** Returns why talosctl's version of Talos would not load a config from its disk, if it would not. */
+export const findBootError = (config: string): Promise<string | undefined> =>
+  // Unlike on metal, and as at a boot, a config for a cloud needs no installation settings.
+  validateConfig(config, "nocloud").then(
+    () => undefined,
+    ({ message }: Error) => message,
+  );
+
 const warningPrefix = "WARNING: ";
 
 const adviceByError: readonly [RegExp, string][] = [

@@ -55,6 +55,7 @@ import {
 } from "./generate.ts";
 import { PatchError } from "./patch-error.ts";
 import { type Patch, patchText } from "./patches.ts";
+import { disableReadinessCheck } from "./readiness-check.ts";
 
 interface RenderOptions extends GenerateOptions {
   readonly talosVersion: string;
@@ -84,7 +85,10 @@ export async function renderNodes(
     const options = { ...settings, validateFor: validate ? settings.platform : undefined };
     const nodePatches = patches.get(node.hostname) ?? [];
     const [stackFilePatch] = nodePatches;
-    const defaultsPatches = await convertDefaults(settings, stackFilePatch?.forms ?? {});
+    const defaultsPatches = [
+      ...(await convertDefaults(settings, stackFilePatch?.forms ?? {})),
+      ...disableReadinessCheck(cluster, patches, node.hostname),
+    ];
     const { config, warnings } = await renderCached(options, [...defaultsPatches, ...nodePatches]);
     const generated = [...defaultsPatches, ...nodePatches.filter(({ forms }) => forms)];
     const own = warnings.length > 0 ? await warningsWithOnly(options, generated) : [];

@@ -133,5 +133,6 @@ export const kubeletRows = {
   },
   // The document enables KubePrism by being present.
   kubePrismEnabled: { legacy: "machine.features.kubePrism.enabled" },
+  kubePrismReadinessCheck: { document: "KubePrismConfig.readinessCheck" },
   kubePrismPort: { legacy: "machine.features.kubePrism.port", document: "KubePrismConfig.port" },
 } as const satisfies Record<string, Setting>;

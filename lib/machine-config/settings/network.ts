@@ -54,6 +54,15 @@ export const networkRows = {
     hardware: true,
     topic: "network",
   },
+  networkCredentials: {
+    document: [
+      "BGPInstanceConfig.neighbors.authPassword",
+      "HCloudVIPConfig.apiToken",
+      "WireguardConfig.privateKey",
+      "WireguardConfig.peers.presharedKey",
+    ],
+    secret: true,
+  },
   linkTypes: {
     legacy: [
       "machine.network.interfaces.bond",
@@ -91,6 +100,8 @@ export const networkRows = {
   legacyLinks: { legacy: "machine.network.interfaces" },
   // These configure a link that has to exist. Each is named after it.
   configuredLinks: { document: ["LinkConfig.name", "DHCP*.name", "EthernetConfig.name"] },
+  // With a selector, the document's name is only a description, and no link has to match.
+  selectedLinks: { document: "EthernetConfig.selector" },
   // Talos deletes such a link when its document is removed.
   createdLinks: { document: createdLinkKinds },
   bondMembers: {
@@ -100,7 +111,14 @@ export const networkRows = {
     ],
     document: "BondConfig.links",
   },
-  linkMembers: { document: ["BondConfig.links", "BridgeConfig.links", "VLANConfig.parent"] },
+  linkMembers: {
+    document: [
+      "BondConfig.links",
+      "BridgeConfig.links",
+      "VLANConfig.parent",
+      "MacVLANConfig.parent",
+    ],
+  },
   linkAliasSelectors: { document: "LinkAliasConfig.selector.match" },
   vethPeers: { document: "VethConfig.peer.name" },
   virtualIpLinks: { document: "*VIPConfig.link" },
@@ -115,6 +133,13 @@ export const networkRows = {
       "BGPInstanceConfig.advertise",
       "BGPInstanceConfig.importRoutes",
       "BGPInstanceConfig.neighbors",
+      "NetworkLinkIngressConfig.destinationAddresses",
+      "ContainerConfig.entrypoint",
+      "ContainerConfig.args",
+      "CPUPartitionConfig.virtualMachines.slices",
+      "KubeCredentialProviderConfig.configFiles",
+      "VirtualMachineConfig.cpu.topology.pinning.vcpus",
+      "VirtualMachineConfig.networking.interfaces",
     ],
   },
   virtualIps: {

@@ -120,6 +120,8 @@ export interface Declared {
     hostname: string,
     setting: TwoFormSetting,
   ) => { readonly file: string; readonly path: string } | undefined;
+  /** Returns why talosctl refuses a config, if it does. The text may quote the config. */
+  readonly findConfigError?: (config: string) => Promise<string | undefined>;
   /** What git has of the user's files, and so a plan may show. */
   readonly repository?: RepositoryTexts;
   /** The URL of each node's ISO, by hostname, for messages. */

@@ -51,6 +51,8 @@ export interface ObservedCni {
   readonly isHealthy: boolean;
   /** The images of its DaemonSets' containers. */
   readonly images: readonly string[];
+  /** The images of its pods, which differ from those while an update is unfinished. */
+  readonly podImages: readonly { readonly nodeName?: string; readonly image: string }[];
 }
 
 /**
@@ -81,7 +83,16 @@ export async function readCni(
     startingSince !== undefined && now - startingSince < podStartSeconds;
   const works = (workload: Workload) => workload.unavailable <= workload.pods.filter(isNew).length;
   const containers = daemonSets.flatMap(({ spec }) => spec.template.spec.containers);
+  const owners = daemonSets.map(
+    ({ metadata }) => `DaemonSet/${metadata.namespace}/${metadata.name}`,
+  );
+  const podImages = pods
+    .filter((pod) => owners.some((owner) => owner === ownerOf(pod)))
+    .flatMap(({ spec: { nodeName, containers } }) =>
+      containers.map(({ image }) => ({ nodeName, image })),
+    );
   return {
+    podImages,
     isHealthy: workloads.length > 0 && workloads.every(works),
     images: containers.map(({ image }) => image),
   };

@@ -16,6 +16,8 @@ export interface RejectedConfig {
   readonly hostname: string;
   /** Talos's error, without secrets. */
   readonly reason: string;
+  /** Set if the error is talosctl's, about the config with which the node boots its next Talos. */
+  readonly isAtUpgrade?: true;
 }
 
 /** Selects the nodes that get an edit, and keep their minor version of Talos. */
@@ -34,15 +36,25 @@ export function selectForDryRun(planned: readonly PlannedNode[], observed: Obser
   });
 }
 
+function refuseConfig({ reason, isAtUpgrade }: RejectedConfig): Finding {
+  if (isAtUpgrade)
+    return refusal(
+      "rejected-config",
+      `it would boot the new Talos before it gets its edit, and ${reason}`,
+      edit("Correct the config in a separate run, before you change talosVersion."),
+    );
+  return refusal(
+    "rejected-config",
+    `its Talos rejects the new config: ${reason}`,
+    edit("Correct the patch. If it needs a newer Talos, upgrade the node first."),
+  );
+}
+
 /** Returns one refusal for each distinct reason. */
 export const refuseRejectedConfigs = (rejected: readonly RejectedConfig[] = []): Finding[] =>
-  [...Map.groupBy(rejected, ({ reason }) => reason)].map(([reason, nodes]) =>
+  [...Map.groupBy(rejected, ({ reason }) => reason).values()].map((nodes) =>
     aboutNodes(
       nodes.map(({ hostname }) => hostname),
-      refusal(
-        "rejected-config",
-        `its Talos rejects the new config: ${reason}`,
-        edit("Correct the patch. If it needs a newer Talos, upgrade the node first."),
-      ),
+      refuseConfig(nodes[0] as RejectedConfig),
     ),
   );

@@ -116,11 +116,19 @@ function describeProblem(node: NodeSpec, { volume, outcome }: Placement): string
  * Selects the volumes that a boot with one of a node's configs would not find, although the node
  * uses them now, or does not start without them.
  */
-function selectLostAtBoot(machine: ConfiguredNode, config: keyof ObservedVolumes): Placement[] {
+function selectLostAtBoot(
+  machine: ConfiguredNode,
+  config: keyof ObservedVolumes,
+  node?: NodeSpec,
+): Placement[] {
   const works = !isObservedBroken(machine);
+  const text = config === "declared" && node ? node.machineConfig : machine.active;
+  const isNeeded = ({ volume }: Placement) =>
+    holdsUpBoot(volume, text, (node ?? machine).talosVersion);
   return (machine.details?.volumes?.[config].placements ?? []).filter(
-    ({ volume, isInUse, outcome: { type } }) =>
-      (type === "conflict" || type === "fails") && (isInUse || (works && holdsUpBoot(volume))),
+    (placement) =>
+      ["conflict", "fails"].includes(placement.outcome.type) &&
+      (placement.isInUse || (works && isNeeded(placement))),
   );
 }
 
@@ -137,7 +145,7 @@ export function checkEditedVolumes(node: NodeSpec, machine: ConfiguredNode): Fin
 /** Refuses a boot with a config that would lose a volume, hide files or format another disk. */
 export function checkBoot(node: NodeSpec, machine: ConfiguredNode, config: keyof ObservedVolumes) {
   const boot = machine.details?.volumes?.[config];
-  const lost = checkPlacements(node, selectLostAtBoot(machine, config)).map(
+  const lost = checkPlacements(node, selectLostAtBoot(machine, config, node)).map(
     (finding): Finding => ({ ...finding, message: `it cannot reboot safely: ${finding.message}` }),
   );
   if (lost.length > 0) return lost;
