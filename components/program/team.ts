@@ -14,8 +14,8 @@ import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import {
   type Applied,
   appliedRecord,
-  Checkout,
   listChangedPaths,
+  openCheckout,
 } from "../../lib/operations/team/applied.ts";
 import {
   digestFiles,
@@ -137,22 +137,20 @@ function checkCheckout(
   { plan: { work, shown }, stack }: PlannedStack,
   inputs: InputFiles,
   versioned: readonly string[],
-  previous: Applied | undefined,
+  stored: Applied | undefined,
 ): { findings: Finding[]; applied?: Applied; isRevert?: boolean } {
   const hasWork =
     work.actions.some(({ type }) => type !== "verify") ||
     work.kubernetesUpgrade !== undefined ||
     shown.releases.some(({ effect }) => effect !== "next-install");
   // A run without work starts no record, so that it shows no change.
-  if (versioned.length === 0 || (!previous && !hasWork)) return { findings: [] };
+  if (versioned.length === 0 || (!stored && !hasWork)) return { findings: [] };
 
   const isManifest = manifestTest(inputs);
-  const checkout = new Checkout(
-    projectRoot,
-    { ...inputs, all: versioned },
-    // Unlike the CAs of Talos and Kubernetes, etcd's CA cannot be rotated.
-    stack.bundle.certs.etcd.key,
-  );
+  const { k8saggregator, etcd } = stack.bundle.certs;
+  const keys = { aggregator: k8saggregator.key, etcd: etcd.key };
+  const files = { ...inputs, all: versioned };
+  const { checkout, previous } = openCheckout(projectRoot, files, keys, stored);
   const { record, changed } = checkout.record(previous, currentProcess().name);
   if (!hasWork && !changed.some(isManifest)) return { findings: [], applied: previous };
   return {

@@ -4,8 +4,8 @@ import { takeSnapshot } from "../rollout/gates/snapshot.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
 import type { NodeRef } from "../rollout/model/declared.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
-import { readEtcdStatus } from "../rollout/observe/etcd.ts";
-import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
+import { readEtcdStatus, readLocalEtcd } from "../rollout/observe/etcd.ts";
+import { etcdSatisfies } from "../rollout/observe/etcd-rules.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 
 /**
@@ -18,16 +18,19 @@ export async function backUpEtcd(
   context: ReadContext,
   verify: (file: string) => Promise<unknown>,
 ): Promise<string> {
-  const { cluster, talos, snapshots } = context;
+  const { cluster, snapshots } = context;
   const members = await Promise.all(
     cluster.controlPlane.map(async (node) => {
-      const [status, services = []] = await Promise.all([
+      const [status, etcd] = await Promise.all([
         readEtcdStatus(context, node),
-        orUnknown(talos.services(node.address)),
+        orUnknown(readLocalEtcd(context, node)),
       ]);
-      const etcd = etcdServiceIn(services);
-      const hasQuorum = status ? Boolean(status.leaderId) : etcd.healthy;
-      return { node, hasQuorum, isRunning: etcdSatisfies(etcd, "is running") };
+      const hasQuorum = Boolean(status ? status.leaderId : etcd?.healthy);
+      return {
+        node,
+        hasQuorum,
+        isRunning: etcd !== undefined && etcdSatisfies(etcd, "is running"),
+      };
     }),
   );
   const controlPlane = members.filter(({ hasQuorum }) => hasQuorum).map(({ node }) => node);

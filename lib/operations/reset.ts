@@ -10,8 +10,8 @@ import { note, trackNode } from "../rollout/model/events.ts";
 import { findUndeclaredNodes } from "../rollout/model/node-names.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import type { PartitionWipe } from "../rollout/observe/data/inventory.ts";
-import { readMembership } from "../rollout/observe/etcd.ts";
-import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
+import { readLocalEtcd, readMembership } from "../rollout/observe/etcd.ts";
+import { etcdSatisfies } from "../rollout/observe/etcd-rules.ts";
 import { listNodes, tryApi } from "../rollout/observe/kubernetes.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import { allowForRun } from "../rollout/stop/override-remedies.ts";
@@ -186,12 +186,10 @@ async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpe
  * `RetryableError`, because the data directory looks empty until its partition is mounted.
  */
 async function hasDataToSave(context: Context, node: NodeSpec) {
-  const { talos } = context;
-  const { address } = node;
   // If the user skips the snapshot, return true, so that `saveEtcdData` runs and logs the skip.
   if (!savesEtcdData(context, node)) return true;
-  const etcd = etcdServiceIn(await talos.services(address));
-  if (await talos.hasEtcdData(address)) return true;
+  const etcd = await readLocalEtcd(context, node);
+  if (await context.talos.hasEtcdData(node.address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
   throw new RetryableError("it is unknown whether it has etcd data");
 }

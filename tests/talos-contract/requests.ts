@@ -56,6 +56,7 @@ export function authenticatedRequests(
     manifests: () => talos.manifests(address),
     etcdArguments: () => talos.etcdArguments(address),
     addressesByLink: () => talos.addressesByLink(address, "configured"),
+    etcdMembership: () => talos.etcdMembership(address),
     hasEtcdData: () => talos.hasEtcdData(address),
     etcdMembers: () => talos.etcdMembers(address),
     controllerFailures: () => talos.controllerFailures(address),

@@ -3,11 +3,11 @@
 import { createSecureContext, type SecureContext } from "node:tls";
 import { ClientError, failedAs, UserError } from "../../util/errors.ts";
 import { oneLine } from "../../util/lines.ts";
-import { minorOf } from "../../util/versions.ts";
+import { isOlder, minorOf } from "../../util/versions.ts";
 import type { Credentials } from "../credentials.ts";
 import { describeProxy, proxyFor } from "../net/proxy.ts";
 import { inspectTls, isTlsError, tlsOptionsOf } from "../net/sockets.ts";
-import type { DhcpServer, MachineFacts, Probe } from "./api.ts";
+import type { DhcpServer, MachineFacts, PendingInstallation, Probe } from "./api.ts";
 import {
   type OsSettingKind,
   readApiServerState,
@@ -31,6 +31,15 @@ import {
   schematicIn,
   schematicTextIn,
 } from "./specs.ts";
+
+/**
+ * The errors of an installer whose process has started, and so may have written to the disk. Since
+ * 1.14.8, Talos does not run it again before a reboot. It still retries a failed pull.
+ *
+ * @see `RunInstallerContainer` in Talos's internal/pkg/install/install.go
+ */
+const startedInstaller =
+  /^failed to run installer: (task |failed (to start|waiting for|to record installer PID))/;
 
 /** The part of the Talos client that needs no talosctl. Failures are `ClientError`s. */
 export class TalosReader {
@@ -254,11 +263,14 @@ export class TalosReader {
     return schematicTextIn(await this.api.get(address, "extensions")) ?? "";
   }
 
-  async pendingInstallation(address: string) {
+  async pendingInstallation(address: string): Promise<PendingInstallation | undefined> {
     const [status] = await this.#getSince("v1.14", address, "unattendedinstallstatuses");
-    return status && status.spec.phase !== "installed"
-      ? { error: status.spec.error || undefined }
-      : undefined;
+    if (!status || status.spec.phase === "installed") return undefined;
+    const error = status.spec.error || undefined;
+    const hasGivenUp =
+      startedInstaller.test(error ?? "") &&
+      !isOlder((await this.api.version(address)).tag, "v1.14.8");
+    return { error, ...(hasGivenUp && { hasGivenUp }) };
   }
 
   async hardwareIds(address: string, state: "configured" | "maintenance") {
@@ -352,6 +364,12 @@ export class TalosReader {
       "etcd process",
     );
     return all.filter(Boolean);
+  }
+
+  async etcdMembership(address: string) {
+    const [status] = await this.#getSince("v1.15", address, "etcdmembershipstatuses");
+    // The error is left out, because it may quote the config. `componentErrors` has it.
+    return status && { phase: status.spec.phase, memberID: status.spec.memberID };
   }
 
   async hasEtcdData(address: string) {

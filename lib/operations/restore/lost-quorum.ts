@@ -9,7 +9,8 @@ import type { Context } from "../../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
 import { mayProbe } from "../../rollout/model/probe-subnet.ts";
 import { orUnknown, waitFor } from "../../rollout/model/wait.ts";
-import { etcdSatisfies, etcdServiceIn } from "../../rollout/observe/etcd-rules.ts";
+import { readLocalEtcd } from "../../rollout/observe/etcd.ts";
+import { etcdSatisfies } from "../../rollout/observe/etcd-rules.ts";
 import { StopError } from "../../rollout/stop/error.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "../wipe.ts";
@@ -81,7 +82,7 @@ export async function confirmQuorumLost(context: Context, nodes: readonly NodeSp
 async function readEtcdState(context: Context, node: NodeRef): Promise<Member["etcd"]> {
   const { talos } = context;
   const { address } = node;
-  const etcd = etcdServiceIn(await talos.services(address));
+  const etcd = await readLocalEtcd(context, node);
   if (etcdSatisfies(etcd, "is running")) {
     // The health check is a quorum read, but it lags and flaps under load.
     const status = await orUnknown(talos.etcdStatus(address));

@@ -139,6 +139,12 @@ export class Checkout {
     this.#settings = new Map(files.map((file) => [file, this.#parse(file, readInput(root, file))]));
   }
 
+  /** Whether a record's digests were made with this checkout's key. */
+  canRead(applied: Applied): boolean {
+    const all = [...this.#settings.values()];
+    return editsIn(applied).some(({ key }) => all.some((settings) => settings.has(key)));
+  }
+
   /** Returns the record of a run that applies this checkout, and the files that it changes. */
   record(previous: Applied | undefined, operator: string): { record: Applied; changed: string[] } {
     // A file that the stack has only stopped using keeps its content, so it has no edits.
@@ -311,6 +317,22 @@ export class Checkout {
       .stdout.split("\n")
       .filter(Boolean);
   }
+}
+
+/**
+ * Opens a checkout with the key of the stored record. A new record uses the aggregator CA's key,
+ * which nothing can rotate. A record may also use the key of etcd's CA, and ends when that is rotated.
+ */
+export function openCheckout(
+  root: string,
+  inputs: Pick<InputFiles, "all" | "patches">,
+  keys: { readonly aggregator: string; readonly etcd: string },
+  stored: Applied | undefined,
+): { checkout: Checkout; previous?: Applied } {
+  const checkout = new Checkout(root, inputs, keys.aggregator);
+  if (!stored || checkout.canRead(stored)) return { checkout, previous: stored };
+  const withEtcdKey = new Checkout(root, inputs, keys.etcd);
+  return withEtcdKey.canRead(stored) ? { checkout: withEtcdKey, previous: stored } : { checkout };
 }
 
 const lastRunOf = (edits: readonly Edit[]) =>

@@ -37,6 +37,7 @@ export async function selectGates(context: Context, attempt: Attempt): Promise<G
     newVersion: newVersionOf(target, change),
     reboots: disruptedBy(change) === "reboot",
     runReboots: target.runReboots,
+    restartsEtcd: change.type === "config" && change.restartsEtcd,
     wasUnverified: situation === "unverified",
     change: rolloutChange,
     assertUnchanged: () => assertAsPlanned(context, attempt),

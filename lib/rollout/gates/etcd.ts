@@ -9,9 +9,10 @@ import {
   isMemberOf,
   type Membership,
   memberName,
+  readLocalEtcd,
   readMembership,
 } from "../observe/etcd.ts";
-import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
+import { etcdSatisfies } from "../observe/etcd-rules.ts";
 import { baselineIn, type Observed, observe } from "../observe/observe.ts";
 import { exitedStates, membersIn, readEtcdSymptoms } from "../observe/symptoms.ts";
 import { findEtcdOutage, findStoppedMembers } from "../plan/diagnosis/etcd-faults.ts";
@@ -49,7 +50,7 @@ export async function assertQuorumWithout(
   node: NodeRef,
   stopsEtcd: boolean,
 ): Promise<void> {
-  const etcd = etcdServiceIn(await context.talos.services(node.address));
+  const etcd = await readLocalEtcd(context, node);
   const isRunning = etcdSatisfies(etcd, "is running");
   // If this node's etcd is already down, disrupting the node cannot harm quorum, and may repair it.
   if (etcdSatisfies(etcd, "is out of the quorum")) return;

@@ -78,6 +78,8 @@ export async function runPreflightChecks(
   });
   // A check of the whole cluster is left out if the user skips its gate on any node.
   const applies = (gate: Gate) => rebooted.length > 0 && skippedOn(gate).length === 0;
+  // Without a reboot in the scope, it is a config that restarts etcd.
+  const needsQuorum = scope.reboots.length > 0 ? applies("etcd") : skippedOn("etcd").length === 0;
   const drained = rebooted.filter(({ hostname }) => !skippedOn("drain").includes(hostname));
 
   const budgets = drained.length > 0 ? await listBudgets(api) : [];
@@ -90,7 +92,7 @@ export async function runPreflightChecks(
   const [drains, ...others] = await Promise.all([
     pMap(drained, readDrain, { concurrency: 8 }),
     skippedOn("peers").length > 0 ? [] : findAbsenceStops(context, scope, nodes),
-    scope.twoMembers && applies("etcd") ? [quorumStop(context, scope.twoMembers)] : [],
+    scope.twoMembers && needsQuorum ? [quorumStop(context, scope.twoMembers)] : [],
     // Skip storage while phoebe has a node cordoned. That cordon keeps storage degraded, and the
     // run removes the cordon before it checks storage.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)

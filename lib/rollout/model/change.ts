@@ -1,7 +1,9 @@
 /** A change to a running node, as plain data. actions/change.ts carries it out. */
 
-import { type ConfigMode, livePartOf } from "../../machine-config/impact.ts";
+import { type ConfigMode, etcdEditsIn, livePartOf } from "../../machine-config/impact.ts";
+import { changesBetween } from "../../machine-config/parse.ts";
 import type { Stop } from "../stop/stop.ts";
+import type { Action } from "./plan.ts";
 
 export type NodeChange =
   | UpgradeChange
@@ -26,14 +28,19 @@ export interface ConfigChange {
   readonly type: "config";
   readonly config: string;
   readonly mode: ConfigMode;
+  /** Whether the config restarts etcd without a reboot. So does its rollback. */
+  readonly restartsEtcd?: boolean;
   readonly strategy: ApplyStrategy;
 }
 
 /** How a config reaches the node. In try mode, Talos reverts a config that is not confirmed. */
 type ApplyStrategy =
   | { readonly method: "apply" | "try" | "stage-and-reboot" }
-  /** `livePart` is the config without the changes that need the reboot. */
-  | { readonly method: "try-then-reboot"; readonly livePart: string };
+  /**
+   * `livePart` is the config without the changes that need the reboot, and without etcd's settings.
+   * Those are never tried, because Talos would restart etcd at the try's end, past every gate.
+   */
+  | { readonly method: "try-then-apply" | "try-then-reboot"; readonly livePart: string };
 
 /** Selects how a planned config is sent to a node. */
 export function configChangeOf(
@@ -41,7 +48,11 @@ export function configChangeOf(
     mode,
     tryFirst,
     stagesLinks,
-  }: { readonly mode: ConfigMode; readonly tryFirst: boolean; readonly stagesLinks?: true },
+    restartsEtcd,
+  }: Pick<
+    Extract<Action, { type: "config" }>,
+    "mode" | "tryFirst" | "stagesLinks" | "restartsEtcd"
+  >,
   { active, talosVersion }: { readonly active: string; readonly talosVersion: string },
   config: string,
 ): ConfigChange {
@@ -49,12 +60,15 @@ export function configChangeOf(
     type: "config",
     config,
     mode,
+    restartsEtcd,
     strategy,
   });
-  if (mode !== "reboot") return change({ method: tryFirst ? "try" : "apply" });
-  if (!tryFirst) return change({ method: "stage-and-reboot" });
+  const reboots = mode === "reboot";
+  if (!tryFirst) return change({ method: reboots ? "stage-and-reboot" : "apply" });
+  const editsEtcd = etcdEditsIn(changesBetween(active, config)).length > 0;
+  if (!reboots && !editsEtcd) return change({ method: "try" });
   const livePart = livePartOf(active, config, talosVersion, stagesLinks);
-  return change({ method: "try-then-reboot", livePart });
+  return change({ method: reboots ? "try-then-reboot" : "try-then-apply", livePart });
 }
 
 /** What a change disrupts: nothing, some services, or the whole node. */
@@ -66,7 +80,7 @@ export function configsOf(change: NodeChange): string[] {
   if (change.type === "upgrade" && change.config) return [change.config];
   if (change.type !== "config") return [];
   const { strategy, config } = change;
-  return strategy.method === "try-then-reboot" ? [strategy.livePart, config] : [config];
+  return "livePart" in strategy ? [strategy.livePart, config] : [config];
 }
 
 /** The result of a request that certainly had no effect, so the node can be uncordoned. */

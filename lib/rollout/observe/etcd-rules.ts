@@ -1,59 +1,92 @@
 /**
- * The states of a node's etcd service that satisfy each rule. The rules accept different states on
- * purpose, because a wrong "yes" has a different cost for each rule. Do not merge them.
+ * Decides what state a node's etcd is in, on every supported Talos, and which states satisfy each
+ * rule. The rules accept different states on purpose, because a wrong "yes" has a different cost for
+ * each rule. Do not merge them.
  *
- * A state that a rule does not list, such as `Waiting` or a service that does not exist yet, never
- * satisfies it. Verification and the order of repairs use `ServiceRunning` instead
- * (node-conditions.ts). The end of the file has the rules for a quorum and for etcd's errors.
+ * Verification and the order of repairs use `ServiceRunning` instead (node-conditions.ts). The end
+ * of the file has the rules for a quorum and for etcd's errors.
  */
 
-import type { Service } from "../../clients/talos/api.ts";
+import type { EtcdMembership, Service } from "../../clients/talos/api.ts";
 import { matchesAny } from "../../util/strings.ts";
 import type { NodeRef } from "../model/declared.ts";
+
+/**
+ * The state of a node's etcd.
+ *
+ * - `not ready`: nothing is certain, not even that its disk is mounted. It satisfies no rule.
+ * - `joining`: its disk is mounted. If that is empty, the node waits for a cluster or a bootstrap.
+ * - `starting`: its disk is mounted, and it belongs to a cluster, but its process does not run now.
+ * - `running`: its process runs.
+ * - `stopped`: its process has ended, or it has left the cluster.
+ * - `skipped`: Talos has not tried to start it.
+ */
+export type EtcdState = "not ready" | "joining" | "starting" | "running" | "stopped" | "skipped";
+
+/**
+ * Decides the state from Talos's service, and from the membership that Talos reports since 1.15.
+ * That Talos has no service until the node is a member. An older Talos joins in the service's state
+ * `Preparing`.
+ */
+export function etcdStateOf({ state }: Service, membership?: EtcdMembership): EtcdState {
+  if (state === "Running") return "running";
+  const hasEnded = state === "Failed" || state === "Finished";
+  switch (membership?.phase) {
+    case undefined:
+      if (hasEnded) return "stopped";
+      if (state === "Skipped") return "skipped";
+      return state === "Preparing" ? "joining" : "not ready";
+    case "joining":
+      return membership.memberID ? "starting" : "joining";
+    case "learner":
+    case "member":
+    case "leaving":
+      return hasEnded ? "stopped" : "starting";
+    case "left":
+      return "stopped";
+    default:
+      return "not ready";
+  }
+}
 
 const statesByRule = {
   /**
    * An empty data directory proves that the node has no data. Asked before a bootstrap, and to tell
-   * whether a node has joined. A wrong "yes" starts a second cluster, so this is the strictest
-   * rule: etcd's disk is only certain to be mounted while etcd waits for a cluster.
+   * whether a node has joined. A wrong "yes" starts a second cluster, so this is the strictest rule.
    */
-  "empty means no data": ["Preparing"],
+  "empty means no data": ["joining"],
   /**
    * An empty data directory means that `reset` has nothing to copy. Unlike the rule above, this
-   * rule accepts an etcd that has exited: such an etcd never returns to `Preparing`, and a broken
-   * node must be resettable. A wrong "yes" only costs a copy of data that the user has agreed to
-   * erase.
+   * rule accepts an etcd that cannot start, because a broken node must be resettable. A wrong "yes"
+   * only costs a copy of data that the user has agreed to erase.
    */
-  "empty means nothing to save": ["Preparing", "Failed", "Finished"],
+  "empty means nothing to save": ["joining", "starting", "stopped"],
   /**
-   * `restore` may assume that etcd will not start, and wipe its data. Unlike the rule above, this
-   * rule excludes `Preparing`: an etcd with data in that state is about to start, and may regain
-   * quorum.
+   * `restore` may assume that etcd will not start, and wipe its data. An etcd with data in any
+   * other state may be about to start, and may regain quorum.
    */
-  "has ended": ["Failed", "Finished"],
+  "has ended": ["stopped"],
   /**
    * The member adds nothing to the quorum, so its node may be repaired even if other members are
-   * unhealthy. Unlike the rule above, this rule accepts `Skipped`, since no data is at stake. This
-   * is not the opposite of "is running": the quorum may need an etcd that is still starting.
+   * unhealthy. This is not the opposite of "is running": the quorum may need an etcd that is still
+   * starting.
    */
-  "is out of the quorum": ["Failed", "Finished", "Skipped"],
+  "is out of the quorum": ["stopped", "skipped"],
   /**
    * etcd can be asked for its members and its leader. Talos's health check is not required, because
    * it fails without quorum, and lags and flaps under load.
    */
-  "is running": ["Running"],
-} satisfies Record<string, string[]>;
+  "is running": ["running"],
+} satisfies Record<string, EtcdState[]>;
 
 export type EtcdRule = keyof typeof statesByRule;
+
+export const etcdSatisfies = ({ state }: { readonly state: EtcdState }, rule: EtcdRule) =>
+  (statesByRule[rule] as EtcdState[]).includes(state);
 
 /** Finds a service. Early in a boot there is none, and the state is `not started`. */
 export const serviceIn = (services: readonly Service[], name: string): Service =>
   services.find((each) => each.name === name) ?? { name, state: "not started", healthy: false };
-
-export const etcdServiceIn = (services: readonly Service[]) => serviceIn(services, "etcd");
-
-export const etcdSatisfies = ({ state }: Service, rule: EtcdRule) =>
-  statesByRule[rule].includes(state);
 
 /** Lists the absent control plane nodes, if etcd has no quorum without them. Otherwise empty. */
 export function findMissingQuorum(

@@ -1,6 +1,6 @@
 /** Reads etcd's members, their health, and whether and in which format they hold data. */
 
-import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
+import type { EtcdMember, EtcdStatus, MachineStatus, Service } from "../../clients/talos/api.ts";
 import { type EtcdData, usesDefaultEtcd } from "../../machine-config/way-back.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { sortVersions } from "../../util/versions.ts";
@@ -8,7 +8,7 @@ import { type Condition, condition, type Fault, requestFailed } from "../model/c
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
+import { type EtcdState, etcdSatisfies, etcdStateOf, serviceIn } from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>
@@ -58,18 +58,34 @@ export async function readPeerAddresses({ talos }: ReadContext, node: NodeRef): 
   return member ? [member.address, ...(member.otherAddresses ?? [])] : [];
 }
 
+/** A node's own etcd. `healthy` and `failing` are the result of Talos's health check. */
+export interface LocalEtcd extends Pick<Service, "healthy" | "failing"> {
+  readonly state: EtcdState;
+}
+
+/**
+ * Reads the state of a node's own etcd, which needs no quorum.
+ *
+ * @throws {ClientError} If the node does not answer.
+ */
+export async function readLocalEtcd(
+  { talos }: ReadContext,
+  { address }: Pick<NodeRef, "address">,
+): Promise<LocalEtcd> {
+  const service = serviceIn(await talos.services(address), "etcd");
+  const membership = service.state === "Running" ? undefined : await talos.etcdMembership(address);
+  return { ...service, state: etcdStateOf(service, membership) };
+}
+
 /**
  * Whether a control plane node has etcd's data.
  *
  * @throws {RetryableError} If that is not known yet.
  */
-export async function holdsEtcdData(
-  { talos }: ReadContext,
-  { address }: NodeRef,
-): Promise<boolean> {
-  // Read the service's state before the directory: the state shows whether the disk is mounted.
-  const etcd = etcdServiceIn(await talos.services(address));
-  if (await talos.hasEtcdData(address)) return true;
+export async function holdsEtcdData(context: ReadContext, node: NodeRef): Promise<boolean> {
+  // Read the state before the directory: the state shows whether the disk is mounted.
+  const etcd = await readLocalEtcd(context, node);
+  if (await context.talos.hasEtcdData(node.address)) return true;
   if (etcdSatisfies(etcd, "empty means no data")) return false;
   throw new RetryableError(`its etcd is ${etcd.state} and has no data`);
 }

@@ -6,7 +6,7 @@ import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts
 import { changesBetween, endpointIn, type SettingChange } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { hostnamesOf } from "../model/declared.ts";
-import { type ApiInterruption, reboots } from "../model/plan.ts";
+import { type ApiInterruption, reboots, stopsEtcd } from "../model/plan.ts";
 import { isOffline, type Observed } from "../observe/observe.ts";
 import type { RunningNode } from "../observe/running.ts";
 import type { Changes } from "./changes.ts";
@@ -33,21 +33,21 @@ export function findApiInterruption(
       endpoint: hostOf(endpointIn(active) ?? ""),
       addresses: [node.address, ...staticAddressesIn(active)],
       virtualIps: virtualIpsIn(active),
-      isRebooted: tasks.some(({ action }) => reboots(action)),
+      losesEtcd: tasks.some(({ action }) => stopsEtcd(action)),
       isRestarted: upgradesKubernetes || (appliesLive && changes.some(restartsApiServer)),
     };
   });
   const endpoint = servers[0]?.endpoint ?? "";
-  const rebooted = servers.filter(({ isRebooted }) => isRebooted);
+  const withoutEtcd = servers.filter(({ losesEtcd }) => losesEtcd);
   const restarted = servers.filter(({ isRestarted }) => isRestarted);
-  const stopped = servers.filter(({ isRebooted, isRestarted }) => isRebooted || isRestarted);
+  const stopped = servers.filter(({ losesEtcd, isRestarted }) => losesEtcd || isRestarted);
 
   // Each cause comes with the nodes that it applies to. The first cause that has a node is shown.
   const candidates: [ApiInterruption["cause"], typeof servers][] = [
     ["only-api-server", memberCount === 1 ? stopped : []],
-    ["quorum", memberCount === 2 ? rebooted : []],
+    ["quorum", memberCount === 2 ? withoutEtcd : []],
     ["node-address", stopped.filter(({ addresses }) => addresses.includes(endpoint))],
-    // A node hands a virtual IP over when it shuts down, but not when only its API server restarts:
+    // A node hands a virtual IP over when its etcd stops, but not when only its API server restarts:
     // see `campaign` in Talos's controllers/network/operator/vip.go.
     ["virtual-ip", restarted.filter(({ virtualIps }) => virtualIps.includes(endpoint))],
     ["name-of-virtual-ip", isIP(endpoint) ? [] : restarted.filter((s) => s.virtualIps.length > 0)],

@@ -2,7 +2,7 @@
 
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import { type Declared, isControlPlane, type NodeRef } from "../model/declared.ts";
-import { type Action, type EtcdMembers, reboots } from "../model/plan.ts";
+import { type Action, type EtcdMembers, stopsEtcd } from "../model/plan.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { runbook } from "../stop/catalog.ts";
 
@@ -45,7 +45,7 @@ const isReinstalled = (hostname: string, actions: readonly Action[]) =>
   );
 
 /**
- * If the run reboots an etcd member, warns about members that are down, and warns if the member
+ * If the run stops an etcd member, warns about members that are down, and warns if the member
  * list is only inferred.
  */
 export function findEtcdWarnings(
@@ -53,7 +53,7 @@ export function findEtcdWarnings(
   { names, source }: EtcdMembers,
   actions: readonly Action[],
 ): string[] {
-  if (!actions.some((action) => reboots(action) && names.includes(action.hostname))) return [];
+  if (!actions.some((action) => stopsEtcd(action) && names.includes(action.hostname))) return [];
   const isDown = (hostname: string) => {
     const state = observed.nodes.get(hostname)?.state;
     return (
@@ -64,8 +64,8 @@ export function findEtcdWarnings(
     .filter(isDown)
     .map(
       (hostname) =>
-        `no control plane node reboots while the etcd member of ${hostname} is down, even if it ` +
-        `is paused. Bring it back, or remove it. See ${runbook.etcd}`,
+        `no control plane node reboots or restarts etcd while the etcd member of ${hostname} is ` +
+        `down, even if it is paused. Bring it back, or remove it. See ${runbook.etcd}`,
     );
   if (source === "inference")
     warnings.push(`etcd did not list its members, so this plan assumes ${names.join(", ")}`);

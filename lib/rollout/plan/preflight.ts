@@ -5,7 +5,7 @@
 
 import { hostnamesOf, refOf } from "../model/declared.ts";
 import type { Action, EtcdMembers, PreflightScope } from "../model/plan.ts";
-import { impactOf, reboots } from "../model/plan.ts";
+import { impactOf, reboots, stopsEtcd } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 import { warnOfLostData } from "./bootstrap.ts";
@@ -14,7 +14,7 @@ import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
 
 /**
- * Returns the changes to check. Undefined if no node reboots, and no needed node is absent.
+ * Returns the changes to check. Undefined if no node reboots, none is missed, and etcd keeps quorum.
  *
  * @param purpose - `preview` is for a preview, and includes the repairs. `step` is for the
  *   `preflight` step, which runs after the repairs and so leaves them out.
@@ -32,10 +32,11 @@ export function preflightScopeOf(
   const absent = mode === "up" ? findAbsent(sources, changes, actions) : [];
   const members = membersAfterRepairs(declared, etcd, changes.actions);
   const rebooted = hostnamesOf(actions.filter(reboots));
-  if (rebooted.length === 0 && absent.length === 0) return undefined;
+  const stopped = hostnamesOf(actions.filter(stopsEtcd));
+  const losesQuorum = members.length === 2 && members.some((name) => stopped.includes(name));
+  if (rebooted.length === 0 && absent.length === 0 && !losesQuorum) return undefined;
   const refsOf = (hostnames: readonly string[]) =>
     declared.nodes.filter(({ hostname }) => hostnames.includes(hostname)).map(refOf);
-  const losesQuorum = members.length === 2 && members.some((name) => rebooted.includes(name));
   const pausedRepairs = changes.paused
     .filter(({ tasks }) => tasks.some(({ action }) => action.phase === "repair"))
     .map(({ node }) => refOf(node));

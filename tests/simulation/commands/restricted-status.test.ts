@@ -1,5 +1,6 @@
 /** The status without the cluster's secrets. */
 import { expect, test } from "vitest";
+import { Code, StatusError } from "../../../lib/clients/talos/grpc.ts";
 import { readRestrictedStatus } from "../../../lib/operations/restricted-status.ts";
 import type { Simulation } from "../simulation.ts";
 import { answerOf } from "../support/decisions.ts";
@@ -12,6 +13,9 @@ const statusOf = (sim: Simulation) =>
     const talos = new Proxy(context.talos, {
       get(target, name: keyof typeof context.talos) {
         if (forbidden.includes(name)) throw new Error(`os:reader may not call ${name}`);
+        if (name === "staticPods" && sim.machine("c1").hasEtcdControllers)
+          return () =>
+            Promise.reject(new StatusError("c1", Code.PermissionDenied, "not authorized"));
         return target[name]?.bind(target);
       },
     });
@@ -34,4 +38,12 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
   const sim = await smallCluster();
   prepare(sim);
   expect((await statusOf(sim)).verdict).toBe(verdict);
+});
+
+test("Talos 1.15 hides its static pods from the role, which still sees a broken API server", async () => {
+  const sim = await smallCluster({ controlPlane: 3, stack: { talosVersion: "v1.15.0" } });
+  expect((await statusOf(sim)).verdict).toBe("as declared");
+  sim.drift("c2", "crashApiServer");
+  sim.wait(60);
+  expect((await statusOf(sim)).verdict).toBe("different");
 });

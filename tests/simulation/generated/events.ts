@@ -24,15 +24,17 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
       }
       break;
     case "talos":
+      stack.talosVersion = talosVersionFor(sim, edit.version);
+      break;
     case "kubernetes":
-      stack[`${edit.type}Version`] = edit.version;
+      stack.kubernetesVersion = edit.version;
       break;
     case "schematic":
       stack.schematicId = otherSchematic;
       break;
     case "canary": {
       const node = nodeAt(sim, edit.node);
-      node.talosVersion = node.talosVersion ? undefined : edit.version;
+      node.talosVersion = node.talosVersion ? undefined : talosVersionFor(sim, edit.version);
       break;
     }
     case "pause":
@@ -48,16 +50,30 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
       const count = cluster.machines.filter(({ hostname }) => hostname[0] === edit.prefix).length;
       if (count >= 5) break;
       const { hostname } = sim.addNode(`${edit.prefix}${count + 1}`);
-      if (edit.isUsed) sim.preinstallTalos(hostname);
+      if (edit.isUsed) sim.preinstallTalos(hostname, talosVersionFor(sim, "v1.14.0"));
       break;
     }
     case "revert": {
       const { talosVersion, kubernetesVersion, schematicId } = new Stack();
-      Object.assign(stack, { talosVersion, kubernetesVersion, schematicId });
+      Object.assign(stack, { kubernetesVersion, schematicId });
+      stack.talosVersion = talosVersionFor(sim, talosVersion);
       for (const node of stack.nodes) node.patches = [];
     }
   }
 }
+
+/** What stands for each version of a scenario if its cluster starts at Talos 1.15. */
+export const onNewTalos: Readonly<Record<string, string>> = {
+  "v1.13.0": "v1.14.1",
+  "v1.14.0": "v1.15.0",
+  "v1.14.1": "v1.15.1",
+  "v1.14.2": "v1.15.2",
+  "v1.15.0": "v1.15.2",
+};
+
+/** Moves a scenario's version of Talos to the minor version at which its cluster has started. */
+export const talosVersionFor = ({ initialTalosVersion }: Simulation, version: string) =>
+  initialTalosVersion.startsWith("v1.15.") ? (onNewTalos[version] ?? version) : version;
 
 /** Applies a fault, a manual change or another external event to the simulation. */
 export function applyIncident(sim: Simulation, incident: Incident): void {

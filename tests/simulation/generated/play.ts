@@ -12,7 +12,7 @@ import { downgradesFrom } from "../support/stack.ts";
 import { oneRunNamesOf } from "../support/stops.ts";
 import type { RunResult } from "../support/user.ts";
 import { tryAnyRemedy } from "./advice.ts";
-import { applyEdit, applyIncident, nodeAt } from "./events.ts";
+import { applyEdit, applyIncident, nodeAt, onNewTalos, talosVersionFor } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
 import type { Interruption, Reboot, Round, Scenario, Tally, Wipe } from "./scenario.ts";
 import { prepareWipe, tallyWipe } from "./wipes.ts";
@@ -72,7 +72,11 @@ export async function start(scenario: Scenario): Promise<Simulation> {
   const setup = {
     ...scenario,
     patches,
-    stack: { allow: allowQuorumLoss ? ["quorum/two-nodes"] : [], maxUnavailableWorkers },
+    stack: {
+      allow: allowQuorumLoss ? ["quorum/two-nodes"] : [],
+      maxUnavailableWorkers,
+      ...(scenario.startsAtNewTalos && { talosVersion: onNewTalos["v1.14.1"] }),
+    },
     isGenerated: true,
   };
   if (scenario.start === "running") return Simulation.running(setup);
@@ -81,7 +85,8 @@ export async function start(scenario: Scenario): Promise<Simulation> {
   const sim = new Simulation(setup);
   // "Used" machines already have some version of Talos on their disks.
   for (const [index, { hostname }] of scenario.start === "used" ? sim.stack.nodes.entries() : []) {
-    sim.preinstallTalos(hostname, ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3]);
+    const version = ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3] as string;
+    sim.preinstallTalos(hostname, talosVersionFor(sim, version));
   }
   return sim;
 }
@@ -114,11 +119,17 @@ async function playRound(sim: Simulation, round: Round, tally: Tally) {
   if (wipe) tallyWipe(wipe, result, tally);
   tallyCanariesAndPauses(sim, result.changes, tally);
   if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("feature: phoebe reboot");
+  tallyTalosVersions(sim, tally);
   tally(`run: ${result.outcome}`);
   if (result.stops.some(({ code }) => code === "rolled-back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
   return result;
+}
+
+function tallyTalosVersions({ cluster }: Simulation, tally: Tally): void {
+  const minors = new Set(cluster.members.map(({ machine }) => minorOf(machine.image.talosVersion)));
+  if (minors.has(15)) tally(`feature: ${minors.size > 1 ? "mixed Talos" : "Talos 1.15"}`);
 }
 
 /** `reset` and `restore` take the Kubernetes API down, so no lease keeps a second operator out. */

@@ -151,6 +151,8 @@ export interface Scenario {
   readonly releaseEdits?: readonly (ReleaseEdit | undefined)[];
   /** Whether the user takes any remedy of a stop at once, before the faults end. */
   readonly isHasty?: boolean;
+  /** Whether the cluster starts at Talos 1.15, to which the versions in its edits then move. */
+  readonly startsAtNewTalos?: boolean;
 }
 
 /** Counts one event by name, so that a test can check which situations the scenarios covered. */
@@ -309,4 +311,5 @@ export const scenarios = record<Scenario>({
   seed: fc.noShrink(fc.nat(9999)),
   releaseEdits: fc.array(fc.oneof(pick(undefined), releaseEdits), { maxLength: 2 }),
   isHasty: fc.boolean(),
+  startsAtNewTalos: pick(false, false, true),
 });

@@ -120,6 +120,10 @@ export class Machine {
   kernelArguments: string[] = [];
   /** The arguments in GRUB's config, if they are not those of the installed image. */
   grubArguments: string[] | undefined;
+  /** What the fault `installFails` is: Talos finds no disk, or its installer starts and fails. */
+  installFailure: "selector" | "installer" = "selector";
+  /** Whether Talos waits for a reboot before it runs its installer again, as it does since 1.14.8. */
+  hasGivenUpInstalling = false;
   /** Counts the upgrades that were installed. */
   installations = 0;
   readonly disks: Disks;
@@ -191,15 +195,15 @@ export class Machine {
   /** An extension's service that runs for `runSeconds` of every `periodSeconds` after a boot. */
   crashingExtension: { runSeconds: number; periodSeconds: number } | undefined;
   readonly controllers: Controllers;
-  /** Counts the restarts of the kubelet and of the static pods. */
-  readonly starts = { kubelet: 0, pods: 0 };
+  /** Counts the restarts of the kubelet, of etcd and of the static pods. */
+  readonly starts = { kubelet: 0, etcd: 0, pods: 0 };
   /** When each of them last started. */
-  readonly startedAt = { kubelet: 0, pods: 0 };
+  readonly startedAt = { kubelet: 0, etcd: 0, pods: 0 };
 
   readonly #cluster: Cluster;
   /** The pulled images, as `namespace reference`. */
   readonly #images = new Set<string>();
-  readonly #specs: { kubelet?: string; pods?: string } = {};
+  readonly #specs: { kubelet?: string; etcd?: string; pods?: string } = {};
   #nextStage: Timer | undefined;
   #installed: Image | undefined;
 
@@ -301,8 +305,29 @@ export class Machine {
     return this.kubelet.value && !!settings?.serverTLSBootstrap && !this.hasServingCertificate;
   }
 
+  /** Whether controllers manage its etcd, as they do since Talos 1.15. */
+  get hasEtcdControllers(): boolean {
+    return !isOlder(this.image.talosVersion, "v1.15.0");
+  }
+
+  /** The config that its etcd runs with. Up to Talos 1.14, only a boot changes that. */
+  get etcdConfig(): MachineConfig | undefined {
+    return (this.hasEtcdControllers && this.reconciledConfig.value) || this.bootConfig;
+  }
+
+  /** The parts that Talos restarts or reconfigures as soon as their settings arrive. */
+  get liveParts() {
+    const parts = ["kubelet", "pods", "network"] as const;
+    return this.hasEtcdControllers ? ([...parts, "etcd"] as const) : parts;
+  }
+
+  /** Starts or stops etcd, and restarts it if its settings have changed. */
+  reconcileEtcd(works: boolean): void {
+    this.#reconcileService("etcd", this.etcd, this.etcdConfig, works);
+  }
+
   get etcdCrashes(): boolean {
-    return this.faults.has("etcdDown") || this.lacksNodeIp || !!this.bootConfig?.breaks.etcd;
+    return this.faults.has("etcdDown") || this.lacksNodeIp || !!this.etcdConfig?.breaks.etcd;
   }
 
   /** Whether a node's entry with this address means this machine. */
@@ -323,7 +348,8 @@ export class Machine {
 
   get isBrokenByConfig(): boolean {
     const { active, bootConfig } = this;
-    const crashes = active?.breaks.kubelet || active?.breaks.apiServer || bootConfig?.breaks.etcd;
+    const ofEtcd = this.hasEtcdControllers ? active : bootConfig;
+    const crashes = active?.breaks.kubelet || active?.breaks.apiServer || ofEtcd?.breaks.etcd;
     // While Talos cannot render new pods, it keeps the old ones, which may be broken, or none.
     const { renderedPods } = this.controllers;
     const isStuck = active?.cannotRenderPods || renderedPods !== this.reconciledConfig.value;
@@ -470,7 +496,7 @@ export class Machine {
 
   /** Updates whether a service is up, and restarts it if its part of the config has changed. */
   #reconcileService(
-    name: "kubelet" | "pods",
+    name: "kubelet" | "etcd" | "pods",
     isUp: Lagging<boolean>,
     config: MachineConfig | undefined,
     works: boolean,
@@ -482,7 +508,7 @@ export class Machine {
     isUp.follow(works, works ? 2 : 0);
   }
 
-  #restart(name: "kubelet" | "pods", isUp: Lagging<boolean>): void {
+  #restart(name: "kubelet" | "etcd" | "pods", isUp: Lagging<boolean>): void {
     this.starts[name]++;
     this.startedAt[name] = this.#cluster.scheduler.now;
     isUp.follow(false, 0);
@@ -503,7 +529,11 @@ export class Machine {
 
   #install(): void {
     this.#enter("installing", 6, () => {
-      if (this.#cluster.strikes("installFails", this)) return this.#install();
+      if (this.#cluster.strikes("installFails", this)) {
+        this.hasGivenUpInstalling =
+          this.installFailure === "installer" && !isOlder(this.image.talosVersion, "v1.14.8");
+        return this.hasGivenUpInstalling ? this.#enter("installing") : this.#install();
+      }
       const disk = this.installDiskFor(this.active as MachineConfig);
       if (disk === this.disks.find("u-media")?.disk) this.#destroy(["u-media"]);
       this.disks.installTalos(disk);
@@ -625,6 +655,7 @@ export class Machine {
   powerCycle(): void {
     this.#cancelTry();
     this.isBootstrapping = false;
+    this.hasGivenUpInstalling = false;
     this.doomedPaths = [];
     this.volumes.stop();
     this.#enter("down", this.#cluster.rebootSeconds, () => {

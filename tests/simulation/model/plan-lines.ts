@@ -11,7 +11,7 @@ const wording = {
   erase: /erasing/,
   upgrade: /erasing|(Talos|schematic).*: reboots/,
   reboot: /erasing|: reboots/,
-  restart: /erasing|: reboots|may restart services/,
+  restart: /erasing|: reboots|may restart services|restarts etcd/,
   configure: /erasing|: reboots|config: /,
   touch: /^(?!paused|already running|no longer managed|bootstraps etcd)/,
 };

@@ -31,6 +31,10 @@ import * as status from "./talos-status.ts";
 
 const untrusted = new ClientError("untrusted", "tls: certificate signed by unknown authority");
 const etcdDown = new ClientError("unavailable", "etcd is not running");
+const installErrors = {
+  selector: "no disk matched",
+  installer: 'failed to run installer: task "upgrade" failed: exit code 1',
+};
 
 /** The read-only Talos calls. Tests match them by method and hostname, such as `bootId c1`. */
 class FakeTalosQueries implements TalosQueries {
@@ -198,11 +202,12 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   pendingInstallation(address: string) {
-    return this.query("pendingInstallation", address, ({ bootConfig, faults }) =>
-      bootConfig
-        ? undefined
-        : { error: faults.has("installFails") ? "no disk matched" : undefined },
-    );
+    return this.query("pendingInstallation", address, (machine) => {
+      if (machine.bootConfig) return undefined;
+      const error = installErrors[machine.installFailure];
+      if (machine.hasGivenUpInstalling) return { error, hasGivenUp: true as const };
+      return { error: machine.faults.has("installFails") ? error : undefined };
+    });
   }
 
   hardwareIds(address: string, state: "configured" | "maintenance") {
@@ -284,12 +289,17 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
-  /** etcd keeps the flags with which its machine has booted. */
+  etcdMembership(address: string) {
+    return this.query("etcdMembership", address, (machine) =>
+      status.etcdMembershipOf(machine, this.cluster),
+    );
+  }
+
   etcdArguments(address: string) {
-    return this.query("etcdArguments", address, ({ etcd, bootConfig }) => {
+    return this.query("etcdArguments", address, ({ etcd, etcdConfig }) => {
       if (!etcd.value) throw etcdDown;
-      const [member] = bootConfig?.ofKind("EtcdMemberConfig") ?? [];
-      const { extraArgs = {} } = member ?? bootConfig?.documents[0].cluster.etcd ?? {};
+      const [member] = etcdConfig?.ofKind("EtcdMemberConfig") ?? [];
+      const { extraArgs = {} } = member ?? etcdConfig?.documents[0].cluster.etcd ?? {};
       return Object.entries(extraArgs).map(([name, value]) => `--${name}=${value}`);
     });
   }

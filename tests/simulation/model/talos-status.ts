@@ -1,5 +1,6 @@
 /** What Talos reports about a fake machine. */
 import type {
+  EtcdMembership,
   MachineConfigs,
   MachineFacts,
   MachineStatus,
@@ -33,7 +34,7 @@ export function configsOf({ active, persisted, reportsPersisted }: Machine): Mac
 export function machineStatusOf(machine: Machine): MachineStatus {
   const { stage, isControlPlane, isEtcdHealthy, apiServer } = machine;
   // Talos 1.14 retries a failed installation as a part of its boot.
-  if (stage === "installing" && machine.faults.has("installFails"))
+  if (stage === "installing" && failsToInstall(machine))
     return { stage: "booting", unmetConditions: [] };
   if (stage === "running" && machine.isHealthy && machine.extensions.holdsBoot)
     return { stage: "booting", unmetConditions: [] };
@@ -47,9 +48,14 @@ export function machineStatusOf(machine: Machine): MachineStatus {
     machine.controllers.renderedPods !== undefined &&
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
   ].filter((condition) => condition !== false);
-  const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
+  // Since Talos 1.15, a boot ends without etcd.
+  const lacksEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
+  const awaitsEtcd = lacksEtcd && !machine.hasEtcdControllers;
   return { stage: awaitsEtcd || machine.extensions.holdsBoot ? "booting" : stage, unmetConditions };
 }
+
+const failsToInstall = ({ faults, hasGivenUpInstalling }: Machine) =>
+  faults.has("installFails") || hasGivenUpInstalling;
 
 const serviceProblemsOf = ({ isControlPlane, isEtcdHealthy, etcd, kubelet }: Machine) =>
   [
@@ -91,7 +97,18 @@ export function servicesOf(machine: Machine, cluster: Cluster): Service[] {
       ...(runs ? { state: "Running" } : exited),
     });
   }
-  return [...(machine.isControlPlane ? services : services.slice(0, 2)), ...extensions];
+  // Talos 1.15 has no such service until the node belongs to a cluster.
+  const hasEtcd = machine.isControlPlane && (!machine.hasEtcdControllers || machine.etcdData);
+  return [...(hasEtcd ? services : services.slice(0, 2)), ...extensions];
+}
+
+/** How far a control plane node with Talos 1.15 is in joining etcd. */
+export function etcdMembershipOf(machine: Machine, cluster: Cluster): EtcdMembership | undefined {
+  if (!machine.hasEtcdControllers || !machine.isControlPlane) return undefined;
+  if (!machine.runsServices || machine.lacksNodeIp) return { phase: "preparing" };
+  if (!machine.etcdData) return { phase: "joining" };
+  const { id: memberID, learner } = cluster.memberOf(machine) ?? {};
+  return { phase: learner ? "learner" : "member", memberID };
 }
 
 /** On real Talos 1.14.1, a busy node fails one health check, and passes the next after 5 s. */
@@ -127,11 +144,11 @@ function extensionStartOf({ crashingExtension, bootedAt }: Machine, now: number)
 const awaitsTime = ({ faults, etcdDownCause }: Machine) =>
   faults.has("etcdDown") && etcdDownCause === "clock";
 
-function etcdStateOf({ etcd, etcdData, faults, bootConfig }: Machine): string {
+function etcdStateOf({ etcd, etcdData, faults, etcdConfig }: Machine): string {
   if (etcd.value) return "Running";
   if (faults.has("etcdDown")) return "Failed";
   // A crashing service waits for its next restart.
-  return etcdData && bootConfig?.breaks.etcd ? "Waiting" : "Preparing";
+  return etcdData && etcdConfig?.breaks.etcd ? "Waiting" : "Preparing";
 }
 
 /** The static pods that a config defines. */
@@ -167,12 +184,13 @@ export function failuresOf({
   reconciledConfig,
   staticPodConfig,
   etcdData,
+  etcdConfig,
 }: Machine): ComponentError[] {
   const failure = (component: string, error: string) => ({ component, error });
   const unknownFlag = "unknown flag: --unknown-flag";
   return [
     bootConfig?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
-    etcdData && bootConfig?.breaks.etcd && failure("etcd", unknownFlag),
+    etcdData && etcdConfig?.breaks.etcd && failure("etcd", unknownFlag),
     reconciledConfig.value?.breaks.kubelet && failure("kubelet", unknownFlag),
     staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag),
   ].filter((found) => typeof found === "object");

@@ -149,3 +149,9 @@ test("a restore is refused by the declared version", async () => {
   sim.stack.talosVersion = next;
   expectStopped(await sim.restore({ replace: true }), stopped);
 });
+
+test("a lost node is not removed from a control plane that runs it", async () => {
+  const sim = await clusterOn(next);
+  sim.inject("powerOff", "w1");
+  expectStopped(await sim.removeNode("w1", "lost"), stopped);
+});

@@ -12,7 +12,7 @@ import {
   findClusterMismatches,
   findImmutableChanges,
 } from "../../../lib/machine-config/immutable.ts";
-import { livePartOf, modeOf, needsTry } from "../../../lib/machine-config/impact.ts";
+import { livePartOf, modeOf, needsTry, restartsEtcd } from "../../../lib/machine-config/impact.ts";
 import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
 import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings/row.ts";
@@ -66,17 +66,25 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
   (from, to) => {
     const active = config(from);
 
-    test.each(edits)("setting or removing %j needs a reboot, and no try mode", (edit) => {
-      for (const changes of [
-        changesBetween(active, config(to, edit)),
-        changesBetween(config(from, edit), config(to)),
-      ]) {
-        expect(modeOf(changes, talos)).toBe("reboot");
+    test.each(edits)("setting or removing %j restarts etcd, and needs no try mode", (edit) => {
+      for (const [before, after] of [
+        [active, config(to, edit)],
+        [config(from, edit), config(to)],
+      ] as const) {
+        const changes = changesBetween(before, after);
+        expect([modeOf(changes, talos), restartsEtcd(before, after, talos)]).toEqual([
+          "restart",
+          true,
+        ]);
         expect(needsTry(changes, talos)).toBe(false);
       }
     });
 
-    test("no part of an edit is applied before the reboot", () => {
+    test("the same settings restart nothing", () => {
+      expect(restartsEtcd(config(from, allEdits), config(to, allEdits), talos)).toBe(false);
+    });
+
+    test("no part of an edit is tried, or applied before a reboot", () => {
       expect(changesBetween(active, livePartOf(active, config(to, allEdits), talos))).toEqual([]);
     });
 
@@ -152,7 +160,23 @@ test.each([
   ],
   ["removes the member", config("document"), config("document").replace(/---\n[^-]*$/, "")],
 ])("an edit that %s is not a mere move", (_, before, after) => {
-  expect(modeOf(changesBetween(before, after), talos)).toBe("reboot");
+  expect(restartsEtcd(before, after, talos)).toBe(true);
+});
+
+test.each(edits)("up to Talos 1.14, %j takes effect with a reboot instead", (edit) => {
+  const [before, after] = [config("legacy"), config("legacy", edit)];
+  expect(modeOf(changesBetween(before, after), "v1.14.9")).toBe("reboot");
+  expect(restartsEtcd(before, after, "v1.14.9")).toBe(false);
+});
+
+test.each([
+  [{}, false],
+  [{ advertisedSubnets: ["198.51.100.0/24"] }, true],
+  [{ listenSubnets: ["198.51.100.0/24"] }, true],
+])("with %j, a further address restarts etcd: %s", (member, expected) => {
+  const link = { kind: "LinkConfig", name: "eth1", addresses: [{ address: "198.51.100.7/24" }] };
+  const before = config("document", member);
+  expect(restartsEtcd(before, `${before}---\n${stringify(link)}`, talos)).toBe(expected);
 });
 
 describe("patches", () => {

@@ -50,7 +50,7 @@ describe("errors", () => {
     [Code.PermissionDenied, 'resource type "A" is not supported', "unsupported"],
     [Code.PermissionDenied, 'namespace "a" is not supported', "unsupported"],
     [Code.PermissionDenied, "no request forwarding", "unavailable"],
-    [Code.PermissionDenied, "not authorized", "unavailable"],
+    [Code.PermissionDenied, "not authorized", "forbidden"],
     [Code.InvalidArgument, "invalid", "rejected"],
     [Code.Unavailable, "x509: certificate signed by unknown authority", "untrusted"],
     [Code.Unavailable, "x509: certificate has expired or is not yet valid", "certificate"],
@@ -258,6 +258,35 @@ describe("disks", () => {
       }),
     );
     expect(Object.keys(await talos.disks(c1))).toEqual(["a"]);
+  });
+
+  test.each([
+    ["v1.14.8", 'task "upgrade" failed: exit code 1', true],
+    ["v1.15.0", 'failed to start "upgrade" task: no such file', true],
+    ["v1.15.0", 'failed to pull image "installer:v1.15.0": not found', undefined],
+    ["v1.14.7", 'task "upgrade" failed: exit code 1', undefined],
+  ])("Talos %s with the installer's error %s has given up: %s", async (tag, cause, hasGivenUp) => {
+    const install = { phase: "failed", error: `failed to run installer: ${cause}` };
+    serve(resources("unattendedinstallstatuses", { install }), version(tag));
+    expect((await talos.pendingInstallation(c1))?.hasGivenUp).toBe(hasGivenUp);
+  });
+
+  test("etcd's membership is read without its error, which only a diagnosis quotes", async () => {
+    const etcd = { phase: "joining", error: "error getting etcd member list" };
+    serve(resources("etcdmembershipstatuses", { etcd }));
+    expect(await talos.etcdMembership(c1)).toEqual({ phase: "joining" });
+  });
+
+  test("only a Talos before 1.15 may lack etcd's membership", async () => {
+    const unknownType = {
+      method: "State.List",
+      code: Code.PermissionDenied,
+      error: 'resource type "EtcdMembershipStatuses.etcd.talos.dev" is not supported',
+    };
+    serve(unknownType, version("v1.14.9"));
+    expect(await talos.etcdMembership(c1)).toBeUndefined();
+    serve(unknownType, version("v1.15.0"));
+    await expect(talos.etcdMembership(c1)).rejects.toMatchObject({ kind: "unsupported" });
   });
 
   test("a failed installation's error is returned", async () => {

@@ -6,6 +6,7 @@ import {
   type Applied,
   Checkout,
   listChangedPaths,
+  openCheckout,
 } from "../../../../lib/operations/team/applied.ts";
 import { describeFinding } from "../../../../lib/rollout/format/plan.ts";
 import { showChanges } from "../../../../lib/rollout/model/show-changes.ts";
@@ -188,4 +189,22 @@ test("only the revert of the last change counts as one, also when its run is res
   expect(reverts("x", "y"), "with an earlier edit that still waits").toBe(false);
   commit(ada, "a.yaml", "x: 2\n");
   expect(reverts("x"), "the edit again").toBe(false);
+});
+
+test("a record is read with the key that made it, and a new one outlasts a new etcd CA", () => {
+  const { ada } = team();
+  const inputs = { all: ["a.yaml"], patches: [] };
+  const open = (etcd: string, stored?: Applied) =>
+    openCheckout(ada, inputs, { aggregator: "aggregator", etcd }, stored);
+  const changesSince = (etcd: string, stored: Applied) => {
+    const { checkout, previous } = open(etcd, stored);
+    return previous && checkout.record(previous, "ada@laptop").changed;
+  };
+
+  const { record: current } = open("etcd").checkout.record(undefined, "ada@laptop");
+  expect(changesSince("rotated", current)).toEqual([]);
+  const { record: old } = new Checkout(ada, inputs, "etcd").record(undefined, "ada@laptop");
+  expect(changesSince("etcd", old)).toEqual([]);
+  // Its digests would make every setting look removed.
+  expect(changesSince("rotated", old)).toBeUndefined();
 });

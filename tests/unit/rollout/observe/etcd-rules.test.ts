@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
+import type { EtcdMembership } from "../../../../lib/clients/talos/api.ts";
 import {
   type EtcdRule,
   etcdSatisfies,
-  etcdServiceIn,
+  etcdStateOf,
 } from "../../../../lib/rollout/observe/etcd-rules.ts";
 
 const rules: EtcdRule[] = [
@@ -12,22 +13,46 @@ const rules: EtcdRule[] = [
   "is out of the quorum",
   "is running",
 ];
-const rulesMetBy = (name: string, state: string) =>
-  rules.filter((rule) => etcdSatisfies(etcdServiceIn([{ name, state, healthy: false }]), rule));
+function rulesMetBy(service: string, membership?: EtcdMembership) {
+  const state = etcdStateOf({ name: "etcd", state: service, healthy: false }, membership);
+  return rules.filter((rule) => etcdSatisfies({ state }, rule));
+}
+
+const empty: EtcdRule[] = ["empty means no data", "empty means nothing to save"];
+const mounted: EtcdRule[] = ["empty means nothing to save"];
+const ended: EtcdRule[] = ["empty means nothing to save", "has ended", "is out of the quorum"];
 
 test.each<[string, EtcdRule[]]>([
+  ["not started", []],
   ["Waiting", []],
-  ["Preparing", ["empty means no data", "empty means nothing to save"]],
+  ["Preparing", empty],
   ["Starting", []],
   ["Running", ["is running"]],
   ["Stopping", []],
-  ["Failed", ["empty means nothing to save", "has ended", "is out of the quorum"]],
-  ["Finished", ["empty means nothing to save", "has ended", "is out of the quorum"]],
+  ["Failed", ended],
+  ["Finished", ended],
   ["Skipped", ["is out of the quorum"]],
-])("an etcd that is %s satisfies %j", (state, expected) => {
-  expect(rulesMetBy("etcd", state)).toEqual(expected);
+])("without a reported membership, an etcd that is %s satisfies %j", (state, expected) => {
+  expect(rulesMetBy(state)).toEqual(expected);
 });
 
-test("a node without an etcd service satisfies no rule", () => {
-  expect(rulesMetBy("kubelet", "Running")).toEqual([]);
+test.each<[EtcdMembership, string, EtcdRule[]]>([
+  [{ phase: "preparing" }, "not started", []],
+  [{ phase: "preparing" }, "Finished", []],
+  [{ phase: "joining" }, "not started", empty],
+  // Talos has stopped and wiped an interrupted learner, which joins again.
+  [{ phase: "joining" }, "Finished", empty],
+  [{ phase: "joining", memberID: "1" }, "Finished", mounted],
+  [{ phase: "learner", memberID: "1" }, "Preparing", mounted],
+  // After its bootstrap, a node's directory stays empty while it pulls etcd's image.
+  [{ phase: "member" }, "not started", mounted],
+  [{ phase: "member" }, "Preparing", mounted],
+  [{ phase: "member" }, "Waiting", mounted],
+  [{ phase: "member" }, "Running", ["is running"]],
+  [{ phase: "member" }, "Failed", ended],
+  [{ phase: "leaving" }, "Stopping", mounted],
+  [{ phase: "left" }, "Finished", ended],
+  [{ phase: "of a later Talos" }, "Preparing", []],
+])("with the membership %j, an etcd that is %s satisfies %j", (membership, state, expected) => {
+  expect(rulesMetBy(state, membership)).toEqual(expected);
 });
