@@ -62,7 +62,7 @@ func (d disk) installationFile() string { return filepath.Join(d.dir, "machine.j
 // wipe erases the system disk.
 func (d disk) wipe() error {
 	return errors.Join(
-		d.eraseSystemDisk(),
+		d.eraseSystemDisk(), os.RemoveAll(d.meta()),
 		os.RemoveAll(d.state()), os.RemoveAll(d.ephemeral()), os.RemoveAll(d.installationFile()),
 	)
 }

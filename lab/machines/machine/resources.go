@@ -46,7 +46,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&network.ResolverSpec{}, &network.TimeServerSpec{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
-	&runtime.Version{}, &runtime.KernelCmdline{},
+	&runtime.Version{}, &runtime.KernelCmdline{}, &runtime.MetaKey{},
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
@@ -155,7 +155,9 @@ func (t *runningTalos) publishMachineResources() error {
 	all := []resource.Resource{version, security, cmdline, platform}
 	_, err := t.publish(slices.Concat(all, t.defaultDisks(), t.extensionStatuses())...)
 
-	return errors.Join(err, t.publishHardware(), t.applyLoseDiskFault(), t.publishVolumes())
+	return errors.Join(
+		err, t.publishHardware(), t.applyLoseDiskFault(), t.publishVolumes(), t.publishMeta(),
+	)
 }
 
 // defaultDisks returns a disk of each common type, so that configs for real machines match one.
