@@ -9,6 +9,7 @@ import {
   withoutChanges,
 } from "../../machine-config/impact.ts";
 import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { findNewerSettings } from "../../machine-config/newer-settings.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey } from "../../machine-config/read.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";
@@ -72,11 +73,12 @@ const configRepair = (config: string): Stage => ({ type: "config", phase: "repai
 const imageRepair = (config: string): Stage => ({ type: "upgrade", phase: "repair", config });
 
 /**
- * Whether a node goes back a minor version, and its new config removes a kind of document. The
- * older installer rejects a document that it does not know, so the config has to come first.
+ * Whether a node goes back a minor version, and its new config removes a kind of document or a newer
+ * field. The older installer rejects what it does not know, so the config has to come first.
  */
 function dropsDocumentForDowngrade({ node, machine }: Situation, config: string): boolean {
   if (!isMinorDowngrade(machine.talosVersion, node.talosVersion)) return false;
+  if (findNewerSettings(machine.active, node.talosVersion).length > 0) return true;
   const kindsIn = (text: string) => [...documentsIn(text).keys()].map(kindInKey);
   const kept = kindsIn(config);
   return kindsIn(machine.active).some((kind) => !kept.includes(kind));

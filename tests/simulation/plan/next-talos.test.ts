@@ -1,6 +1,6 @@
 /** A node boots another minor version of Talos only with a config that works there. */
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Simulation } from "../simulation.ts";
 import { converge, expectRefused, expectStopped, smallCluster } from "../support/helpers.ts";
 import { byName, encrypted, key, on, userVolume } from "../support/volumes.ts";
@@ -22,6 +22,26 @@ test("an unclean mount path has to be corrected before the upgrade to Talos 1.15
   for (const node of sim.stack.nodes) node.patches = [service("/etc/a")];
   sim.stack.talosVersion = "v1.15.0";
   expectStopped(await sim.up(), { check: "rejected-config", message: /mountPath/ });
+});
+
+test("a minor upgrade is refused if talosctl rejects the config that a node would boot", async () => {
+  const sim = await smallCluster();
+  sim.stack.talosVersion = "v1.15.0";
+  const declared = { ...sim.stack.declare(), findConfigError: async () => "holdTime is too short" };
+  const spy = vi.spyOn(sim.stack, "declare").mockReturnValue(declared);
+  onTestFinished(() => spy.mockRestore());
+  expectStopped(await sim.up(), { check: "rejected-config", message: /holdTime is too short/ });
+});
+
+test("a field of Talos 1.15 is removed before a node goes back to Talos 1.14", async () => {
+  const checkTrustd = { machine: { features: { trustdCheckExtKeyUsage: true } } };
+  const sim = await on115();
+  sim.stack.patch(checkTrustd, "w1");
+  await converge(sim);
+  sim.stack.revert(checkTrustd);
+  sim.stack.node("w1").talosVersion = "v1.14.1";
+  const { actions } = (await sim.preview({ allow: ["downgrade/v1.15.0"] })).work;
+  expect(actions.slice(0, 2).map(({ type }) => type)).toEqual(["config", "upgrade"]);
 });
 
 describe("a setting of Talos 1.15", () => {
