@@ -133,7 +133,7 @@ export function talosctlStandIn(): Tool {
   const version = `${simulatedTalos}.0`;
   const tag = `${version} (the lab's stand-in, which runs talosctl ${runs.version})`;
   const lines = [
-    `[ "$1 $2" != "version --client" ] || exec echo ${quote(`Tag: ${tag}`)}`,
+    `[ "$1 $2" != "version --client" ] || { echo ${quote(`Tag: ${tag}`)}; exit; }`,
     `exec ${quote(programOf(runs))} "$@"`,
   ];
   const digest = createHash("sha256").update(lines.join("\n")).digest("hex").slice(0, 8);
