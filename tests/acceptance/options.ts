@@ -4,6 +4,7 @@ import { decodeSetting } from "../../lib/config/schema.ts";
 import { readStackFile } from "../../lib/config/settings.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { truncateToMinor } from "../../lib/util/versions.ts";
 
 /** The parsed options of {@link command}. */
 export interface Options {
@@ -46,15 +47,14 @@ export const command = new Command("npm run acceptance --")
 
 /**
  * Returns the versions in Pulumi.lab.yaml and a long timeout, overridden by the values of `--set`.
+ * The contract is that of the first Talos version.
  *
  * @throws {UserError} If a value is malformed, or sets a key that the test generates.
  */
 export function readSettings(assignments: readonly string[] = []): Settings {
-  const { talosVersion, talosContract, kubernetesVersion } = readStackFile(
-    projectRoot,
-    "Pulumi.lab.yaml",
-  );
+  const { talosVersion, kubernetesVersion } = readStackFile(projectRoot, "Pulumi.lab.yaml");
   const overrides = Object.fromEntries(assignments.map(parseAssignment));
+  const talosContract = truncateToMinor(String(overrides.talosVersion ?? talosVersion));
   return { talosVersion, talosContract, kubernetesVersion, nodeTimeout: 1800, ...overrides };
 }
 

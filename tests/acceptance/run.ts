@@ -19,7 +19,7 @@ import { loadProgress, newProgress, type Progress, saveProgress } from "./progre
 import { type Failure, printIntroduction, printSummary } from "./report.ts";
 import { prepareStack, stackFile, writePatch, writeSettings } from "./stack.ts";
 import { defineSteps, type Step } from "./steps.ts";
-import { checkWorkloads, hasVolume, listContainers, readBootIds, verifyCluster } from "./verify.ts";
+import { checkWorkloads, hasRun, listContainers, readBootIds, verifyCluster } from "./verify.ts";
 import { discoverDataDisks, readStorage } from "./volume.ts";
 
 /** A step with the stack's complete settings at that point. */
@@ -154,14 +154,14 @@ async function tryBadPatch(step: PlannedStep, progress: Progress, logFile: strin
 }
 
 async function applyStep(step: PlannedStep, progress: Progress, logFile: string): Promise<void> {
-  const { name, settings, patch, beforeUp, afterUp } = step;
+  const { name, settings, patch, beforeUp, upFlags = [], afterUp } = step;
   const { folder } = progress;
   writeSettings(folder, settings);
   if (patch) writePatch(folder, patch, String(settings.talosContract));
-  beforeUp?.();
+  await beforeUp?.(settings, logFile);
 
   const args = upArguments(folder);
-  const firstRun = await runLogged(logFile, "pulumi", args);
+  const firstRun = await runLogged(logFile, "pulumi", [...args, ...upFlags]);
   if (afterUp) await retry(name, Number(settings.nodeTimeout), () => afterUp(logFile));
   if (step.rebootAll) await rebootAtOnce(step, progress);
   const secondRun = await runLogged(logFile, "pulumi", [...args, "--expect-no-changes"]);
@@ -201,6 +201,6 @@ async function verifyStep(step: PlannedStep, progress: Progress): Promise<Progre
   );
   const versions = `Talos ${stack.talosVersion}, Kubernetes ${stack.kubernetesVersion}`;
   console.log(`  Verified ${Object.keys(bootIds).join(", ")}: ${versions}, data intact.`);
-  if (hasVolume(step, progress)) console.log("  Read the file on each node's data volume.");
+  if (hasRun("volume", step, progress)) console.log("  Read the file on each node's data volume.");
   return bootIds;
 }

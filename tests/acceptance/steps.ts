@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import type { Talos } from "../../lib/clients/talos/client.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { runTool } from "../support/programs.ts";
+import { backUpAndRestore, declareEtcdFlag, restartsEtcd } from "./etcd.ts";
 import { type Machine, readDisks } from "./machines.ts";
 import type { Options, Settings } from "./options.ts";
 import { kubectl, runLogged } from "./programs.ts";
@@ -20,13 +21,15 @@ export interface Step {
   /** A patch that is tried after `patch`. Its run must fail, and return the nodes to `patch`. */
   readonly badPatch?: Patch;
   /** Runs before `pulumi up`. */
-  readonly beforeUp?: () => void;
+  readonly beforeUp?: (settings: Settings, logFile: string) => unknown;
+  /** Further flags for the first `pulumi up`. */
+  readonly upFlags?: readonly string[];
   /** Runs after `pulumi up`. It may be retried, so it must be idempotent. */
   readonly afterUp?: (logFile: string) => Promise<void>;
   /** Reboots all machines at once, after `pulumi up`. */
   readonly rebootAll?: (addresses: readonly string[], talos: Talos) => Promise<unknown>;
-  /** If true, every node must reboot. Otherwise none may. */
-  readonly reboots?: boolean;
+  /** Whether a node with this Talos must reboot. Otherwise it must not, which is the default. */
+  readonly reboots?: (node: Machine, talosVersion: string) => boolean;
   /** The cluster's nodes afterwards. Defaults to the declared ones. */
   readonly expectedNodes?: readonly Machine[];
 }
@@ -42,11 +45,12 @@ export function defineSteps(progress: Progress, options: Options): Step[] {
   const optional = [
     volumeStep(progress),
     ...changeSteps(folder, options),
+    ...etcdSteps(folder),
     ...removalSteps(machines),
     {
       name: "reboot-all",
       ...(power ? powerCut(power) : cleanReboot),
-      reboots: true,
+      reboots: always,
       expectedNodes: skip.includes("remove-node") ? machines : undefined,
     },
   ];
@@ -61,6 +65,8 @@ export function defineSteps(progress: Progress, options: Options): Step[] {
     ),
   ];
 }
+
+const always = () => true;
 
 type Outage = Pick<Step, "description" | "rebootAll">;
 
@@ -107,26 +113,45 @@ function changeSteps(folder: string, { toSchematic, toTalos, toKubernetes }: Opt
       name: "reboot",
       description: "set an environment variable, which reboots every node",
       patch: { swappiness: "12", environment: { ACCEPTANCE: "true" } },
-      reboots: true,
+      reboots: always,
     },
     {
       name: "schematic",
       description: "change the schematic",
       settings: { schematic: toSchematic ?? `${folder}/other-schematic.yaml` },
-      reboots: true,
+      reboots: always,
     },
     {
       name: "upgrade",
       description: `upgrade to Talos ${toTalos}`,
       skipReason: toTalos ? undefined : "needs --to-talos <version>",
       settings: { talosVersion: toTalos },
-      reboots: true,
+      reboots: always,
     },
     {
       name: "kubernetes",
       description: `upgrade to Kubernetes ${toKubernetes}`,
       skipReason: toKubernetes ? undefined : "needs --to-kubernetes <version>",
       settings: { kubernetesVersion: toKubernetes },
+    },
+  ];
+}
+
+function etcdSteps(folder: string): Step[] {
+  return [
+    {
+      name: "etcd-flag",
+      description: "set one of etcd's flags, which needs no reboot from Talos 1.15 on",
+      beforeUp: ({ talosContract }) => declareEtcdFlag(folder, String(talosContract)),
+      reboots: ({ role }, talosVersion) => role === "controlplane" && !restartsEtcd(talosVersion),
+    },
+    {
+      name: "restore",
+      description: "take a snapshot, write a ConfigMap, and restore the snapshot",
+      beforeUp: (_settings, logFile) => backUpAndRestore(folder, logFile),
+      // As the restore advises.
+      upFlags: ["--refresh", "--run-program"],
+      reboots: always,
     },
   ];
 }

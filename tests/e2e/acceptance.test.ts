@@ -46,7 +46,7 @@ test("the acceptance test passes after an interruption", async () => {
   const disks = ["--disk=/dev/sda", "--data-disk=/dev/vda"];
   const interrupted = await step("Ctrl-C interrupts it", async () => {
     const run = spawnAcceptance(...disks);
-    await waitForOutput(run, /\/11 live-change/);
+    await waitForOutput(run, /\/13 live-change/);
     run.kill("SIGINT");
     return run;
   });
@@ -61,9 +61,10 @@ test("the acceptance test passes after an interruption", async () => {
     spawnAcceptance(...disks, "--continue"),
   );
   expect(resumed.exitCode, resumed.all).toBe(0);
-  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(11);
+  expect(resumed.all.match(/^\S+ +passed in .*/gm), resumed.all).toHaveLength(13);
   expect(resumed.all).toContain("reported a rollback");
-  expect(resumed.all).toMatch(/11\/11 reboot-all.*was back after.*Read the file/s);
+  expect(resumed.all).toContain("phoebe restore took");
+  expect(resumed.all).toMatch(/13\/13 reboot-all.*was back after.*Read the file/s);
   expect(await lab.machine("acc-c1")).toMatchObject({ configured: true, talosVersion: newer });
   expect(await lab.machine("acc-w1")).toMatchObject({ configured: false, stage: "maintenance" });
 

@@ -183,10 +183,20 @@ test("the workflows install a Go that builds every module of the lab", () => {
   );
 });
 
-test("a workflow that runs on a schedule is off until a repository variable is set", () => {
+test("each schedule is off until a repository variable is set", () => {
   const scheduled = workflows.filter(({ on }) => Object.keys(on).includes("schedule"));
-  const conditions = scheduled.flatMap(({ jobs }) => Object.values(jobs).map((job) => job.if));
-  expect(conditions).toEqual([expect.stringMatching(/!= 'schedule' \|\| vars\.\w+ == 'true'/)]);
+  expect(scheduled).not.toEqual([]);
+  for (const { on, jobs } of scheduled) {
+    const { schedule } = on as { schedule: { cron: string }[] };
+    const alternatives = schedule.map(
+      ({ cron }) => `(github.event.schedule == '${cron}' && vars.NAME == 'true')`,
+    );
+    // A job that needs a skipped job is skipped too, unless it has a condition of its own.
+    const first = Object.values(jobs).filter((job) => job.if || !("needs" in job));
+    expect(first.map((job) => job.if?.replace(/vars\.\w+/g, "vars.NAME"))).toEqual([
+      ["github.event_name != 'schedule'", ...alternatives].join(" || "),
+    ]);
+  }
 });
 
 test("the test jobs upload only logs, because a lab's other files hold its keys", () => {

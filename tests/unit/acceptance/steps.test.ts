@@ -44,3 +44,16 @@ test("with --power, all machines are off before the first is switched on", async
     "./power.sh on 192.0.2.2",
   ]);
 });
+
+test("the restore follows the upgrade of Talos, and precedes the power cut", () => {
+  const names = stepsFor({}).map(({ name }) => name);
+  expect(names.join(" ")).toMatch(/ upgrade .* restore .* reboot-all$/);
+});
+
+test.each([
+  ["v1.14.9", [true, false]],
+  ["v1.15.0", [false, false]],
+])("on Talos %s, an edit of etcd's flags reboots c1 and w1: %j", (version, expected) => {
+  const step = stepsFor({}).find(({ name }) => name === "etcd-flag");
+  expect(machines.map((machine) => step?.reboots?.(machine, version))).toEqual(expected);
+});
