@@ -3,8 +3,8 @@ config:
   phoebe:clusterName: homelab
   # A virtual IP, defined in stacks/homelab/patches/controller/vip.yaml.
   phoebe:endpoint: https://192.168.1.100:6443
-  phoebe:talosVersion: v1.14.7
-  phoebe:talosContract: v1.14
+  phoebe:talosVersion: v1.15.0
+  phoebe:talosContract: v1.15
   phoebe:kubernetesVersion: v1.37.3
   phoebe:nodes:
     - hostname: ryzen

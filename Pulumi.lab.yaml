@@ -3,8 +3,8 @@ config:
   phoebe:clusterName: lab
   # A virtual IP, defined in stacks/lab/patches/controller/vip.yaml.
   phoebe:endpoint: https://10.90.0.10:6443
-  phoebe:talosVersion: v1.14.7
-  phoebe:talosContract: v1.14
+  phoebe:talosVersion: v1.15.0
+  phoebe:talosContract: v1.15
   phoebe:kubernetesVersion: v1.37.3
   phoebe:nodes:
     - { hostname: lab-k-ctrl-01, role: controlplane, address: 10.90.0.11, installDisk: /dev/sda }

@@ -72,11 +72,11 @@ await tmux("new-session", "-d", ...size, "env PS1='$ ' bash --norc");
 process.on("exit", () => execaSync("tmux", [...tmuxSocket, "kill-server"]));
 await setTimeout(1000);
 
-await recordRun("v1.14.8", "phoebe up");
+await recordRun("v1.15.1", "phoebe up");
 const halt = frames.length - 1;
 // A fault does not depend on the version.
 await setFault("clear");
-await recordRun("v1.14.7", "PHOEBE_ALLOW=downgrade/v1.14.8 phoebe up");
+await recordRun("v1.15.0", "PHOEBE_ALLOW=downgrade/v1.15.1 phoebe up");
 
 const title = "A Talos upgrade breaks a workload, halts after one node, and is reverted";
 // The loop begins at the halt, because most readers see only the first frame.

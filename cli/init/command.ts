@@ -5,16 +5,15 @@ import { checkTools } from "../../lib/config/check-tools.ts";
 import { readStack } from "../../lib/config/load.ts";
 import { readSecretsFile } from "../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
-import type { NewStack } from "../../lib/setup/new-stack.ts";
+import { chooseVersions, type StackVersions } from "../../lib/setup/new-versions.ts";
 import { assertProjectFits } from "../../lib/setup/project.ts";
-import { defaultVersions } from "../../lib/setup/tool-releases.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
+import { versionPattern } from "../../lib/util/versions.ts";
 import { installIfMissing } from "../install.ts";
 import { createStack } from "../next-steps.ts";
 import { printToStderr } from "../print.ts";
 import { discoverMachines } from "./discover.ts";
-import { formatInitSteps, formatMachine, formatNewStack, warnOfNewerTalos } from "./format.ts";
+import { formatInitSteps, formatMachine, formatNewStack } from "./format.ts";
 import { inspectMachine } from "./inspect.ts";
 import { askQuestions, type InitOptions } from "./questions.ts";
 import { parseStackName, writeNewStack } from "./write.ts";
@@ -26,18 +25,22 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   if (options.stack) parseStackName(options.stack);
   const secrets = options.secrets && relative(projectRoot, options.secrets);
   if (secrets) readSecretsFile(projectRoot, secrets);
-  const versions = newestVersions(projectRoot);
-  await checkTools(["talosctl"], versions.talosVersion);
+  const stacks = versionsOfStacks(projectRoot);
+  await checkTools(["talosctl"]);
 
   // Maintenance mode needs no credentials.
   const talos = new Talos({ ca: "", crt: "", key: "" });
   printToStderr(`Looking for machines at ${targets.join(", ")}`);
   const machines = await pMap(
     await discoverMachines(talos, targets),
-    (address) => inspectMachine(talos, address, versions.talosContract),
+    (address) => inspectMachine(talos, address),
     { concurrency: 2 },
   );
   console.log(`\n${machines.map(formatMachine).join("\n\n")}\n`);
+
+  const versions = chooseVersions(machines, stacks);
+  const reason = `A machine has booted Talos ${versions.talosContract}, so the stack gets it too.\n`;
+  await checkTools(["talosctl"], versions.talosVersion, reason);
 
   const stack = { ...(await askQuestions(machines, options)), versions, secrets };
   const preparation = await installIfMissing(projectRoot);
@@ -45,32 +48,18 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
 
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
-  const chosen = stack.nodes.map(({ machine }) => machine);
-  for (const warning of [...warnings, ...warnOfNewerTalos(chosen, versions.talosVersion)])
-    printToStderr(`Warning: ${warning}`);
+  for (const warning of warnings) printToStderr(`Warning: ${warning}`);
   console.log(`\n${formatNewStack(stack)}`);
   console.log(`\n${formatInitSteps([...preparation, ...createStack(projectRoot, stack.name)])}`);
 }
 
-/**
- * Returns the newest versions that the project's stacks declare. For a project without stacks, it
- * returns phoebe's defaults.
- */
-function newestVersions(root: string): NewStack["versions"] {
-  const stacks = [...stackFiles(root).values()].map(
-    (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,
-  );
-  if (stacks.length === 0)
-    stacks.push({
-      talosVersion: defaultVersions.talos,
-      kubernetesVersion: defaultVersions.kubernetes,
-    });
-  const newest = (versions: string[]) => versions.reduce((a, b) => (isOlder(a, b) ? b : a));
-  const talosVersion = newest(stacks.map((stack) => stack.talosVersion));
-  const kubernetesVersion = newest(
-    stacks
-      .filter((stack) => stack.talosVersion === talosVersion)
-      .map((stack) => stack.kubernetesVersion),
-  );
-  return { talosVersion, talosContract: truncateToMinor(talosVersion), kubernetesVersion };
+/** Returns the versions of the project's stacks, without those that a stack file leaves out. */
+function versionsOfStacks(root: string): StackVersions[] {
+  return [...stackFiles(root).values()]
+    .map((file) => readStackFile(root, file))
+    .map(({ talosVersion, kubernetesVersion }) => ({
+      talosVersion: String(talosVersion),
+      kubernetesVersion: String(kubernetesVersion),
+    }))
+    .filter((versions) => Object.values(versions).every((each) => versionPattern.test(each)));
 }

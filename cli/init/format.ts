@@ -10,7 +10,6 @@ import {
   type NewStack,
 } from "../../lib/setup/new-stack.ts";
 import { shellWord } from "../../lib/util/command-line.ts";
-import { minorOf } from "../../lib/util/versions.ts";
 import { formatBackupStep, formatNextSteps } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
@@ -45,21 +44,11 @@ function formatLeftoverData({ address, disks }: Machine): string[] {
   ];
 }
 
-/** Warns of the machines that have booted a newer minor version of Talos than is declared. */
-export function warnOfNewerTalos(machines: readonly Machine[], declared: string): string[] {
-  const newer = machines.filter(({ talosVersion }) => minorOf(talosVersion) > minorOf(declared));
-  return [...Map.groupBy(newer, ({ talosVersion }) => talosVersion)].map(
-    ([booted, group]) =>
-      `${group.map(({ address }) => address).join(", ")}: Talos ${booted} has booted, but the ` +
-      `stack declares ${declared}. Installing an older minor version is untested, so boot an ` +
-      `image of ${declared} first.`,
-  );
-}
-
 /** Says what was written, and which disks the next step erases. */
-export function formatNewStack({ name, nodes, secrets }: NewStack): string {
+export function formatNewStack({ name, nodes, secrets, versions }: NewStack): string {
   return [
-    `Wrote Pulumi.${name}.yaml and stacks/${name}/.`,
+    `Wrote Pulumi.${name}.yaml and stacks/${name}/, for Talos ${versions.talosVersion} and ` +
+      `Kubernetes ${versions.kubernetesVersion}.`,
     ...(secrets ? [] : [formatBackupStep(`stacks/${name}/talsecret.yaml`)]),
     "",
     "No machine has changed yet. These disks will be erased when pulumi up installs Talos:",

@@ -27,14 +27,19 @@ export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[]
  * Checks that tools are installed and new enough.
  *
  * @param talosVersion - The declared Talos version. talosctl must have at least its minor version.
+ * @param preface - Whole lines that precede the advice, such as where the version comes from.
  * @throws {UserError} Lists every problem, each with where to get the tool. It is an
  *   `UncheckedError` if the tools would do for an older `talosVersion`.
  */
-export async function checkTools(names: readonly ToolName[], talosVersion?: string): Promise<void> {
+export async function checkTools(
+  names: readonly ToolName[],
+  talosVersion?: string,
+  preface = doubtVersion(talosVersion),
+): Promise<void> {
   const problems = await findProblems(names, talosVersion);
   if (problems.length === 0) return;
   const advice = ["Install or update these tools:", ...problems].join("\n  ");
-  const message = `${doubtVersion(talosVersion)}${advice}`;
+  const message = `${preface}${advice}`;
   const isOnlyTalosNewer = (await findProblems(names)).length === 0;
   throw isOnlyTalosNewer ? new UncheckedError(message) : new UserError(message);
 }

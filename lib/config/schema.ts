@@ -204,13 +204,13 @@ export const clusterSchema = z.strictObject({
         "node, a virtual IP or a load balancer. Write an IPv6 address in brackets.",
     ),
   talosVersion: version("v1.14.1").describe(
-    "The Talos version, such as `v1.14.1`. Raise it to upgrade, by at most one minor version.",
+    "The Talos version, such as `v1.15.0`. Raise it to upgrade, by at most one minor version.",
   ),
   talosContract: stringMatching(
     minorPattern,
     "expected a major and minor version such as v1.13",
   ).describe(
-    "The Talos minor version that the cluster was created with, such as `v1.14`. It " +
+    "The Talos minor version that the cluster was created with, such as `v1.15`. It " +
       "selects the format and defaults of machine configs, like `talosctl gen config " +
       "--talos-version`. Leave it unchanged when you upgrade Talos.",
   ),

@@ -43,15 +43,20 @@ export function unrecognizedOn(
 
 type Identified = Pick<Disk, "dev_path" | "serial" | "wwid" | "bus_path">;
 
+/** Returns the field that tells a disk from the others, whatever its name is, if there is one. */
+export function identityOf(disk: Identified, disks: readonly Identified[]) {
+  const others = disks.filter(({ dev_path }) => dev_path !== disk.dev_path);
+  return (["serial", "wwid", "bus_path"] as const).find(
+    (each) => disk[each] && !others.some((other) => other[each] === disk[each]),
+  );
+}
+
 /** Returns a CEL expression that matches only this disk, whatever its name is, if there is one. */
 export function stableSelectorOf(
   disk: Identified,
   disks: readonly Identified[],
 ): string | undefined {
-  const others = disks.filter(({ dev_path }) => dev_path !== disk.dev_path);
-  const key = (["serial", "wwid", "bus_path"] as const).find(
-    (each) => disk[each] && !others.some((other) => other[each] === disk[each]),
-  );
+  const key = identityOf(disk, disks);
   return key && `disk.${key} == ${JSON.stringify(disk[key])}`;
 }
 

@@ -1,13 +1,19 @@
 /** The defaults that `phoebe init` suggests, and the stack files that it generates. */
-import { Document, type Scalar, stringify, type YAMLMap, type YAMLSeq } from "yaml";
+import { Document, isMap, type Scalar, stringify, type YAMLMap, type YAMLSeq } from "yaml";
 import { apiServerPort } from "../clients/credentials.ts";
 import { parseCluster } from "../config/cluster.ts";
 import { type Pin, suggestPin } from "../config/pin.ts";
 import type { Node } from "../config/schema.ts";
 import { toPulumiConfig } from "../config/settings.ts";
 import { defaultSubnets } from "../machine-config/cluster-subnets.ts";
-import { stableSelectorOf } from "../machine-config/disk-contents.ts";
-import { defaultForm, deletion, documentsWith } from "../machine-config/forms.ts";
+import { identityOf, stableSelectorOf } from "../machine-config/disk-contents.ts";
+import {
+  defaultForm,
+  deletion,
+  documentsWith,
+  type Form,
+  mergeDocuments,
+} from "../machine-config/forms.ts";
 import { isBootImage } from "../machine-config/install-disk.ts";
 import type { Role } from "../machine-config/parse.ts";
 import { hostPort, subnetsOverlap } from "../util/address.ts";
@@ -128,6 +134,12 @@ export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
   return stableSelectorOf(disk, disks) ?? disk.dev_path;
 }
 
+/** Like {@link selectorOf}, for a Talos whose installation takes no CEL expression. */
+function legacySelectorOf(disk: Disk, disks: readonly Disk[]): string | object {
+  const key = identityOf(disk, disks);
+  return key ? { [key === "bus_path" ? "busPath" : key]: disk[key] } : disk.dev_path;
+}
+
 /** Picks three control plane machines if possible, or else one. Fast disks are preferred. */
 export function suggestControlPlane<T extends Pick<Machine, "disks">>(machines: readonly T[]): T[] {
   const hasFastDisk = ({ disks }: T) =>
@@ -194,6 +206,7 @@ export function generateStackFiles(stack: NewStack): {
 /** Returns a new stack's settings. Undefined values are omitted from the stack file. */
 function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSchematic: boolean) {
   const folder = `stacks/${name}`;
+  const isLegacy = defaultForm("install", versions.talosContract) === "legacy";
   const entries = nodes.map(({ hostname, role, machine, disk, staticAddress }) => {
     const address = staticAddress ?? machine.address;
     const others = nodes.flatMap((node) =>
@@ -206,7 +219,7 @@ function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSch
       maintenanceAddress: address === machine.address ? undefined : machine.address,
       pin: suggestPin(machine.identifiers, others),
       arch: machine.arch === "amd64" ? undefined : machine.arch,
-      installDisk: selectorOf(disk, machine.disks),
+      installDisk: (isLegacy ? legacySelectorOf : selectorOf)(disk, machine.disks),
       eraseData: disk.eraseData?.length ? disk.eraseData : undefined,
       secureBoot: machine.secureBoot || undefined,
       platform: machine.platform === "metal" ? undefined : machine.platform,
@@ -233,11 +246,13 @@ function formatStackFile(settings: object, { name, nodes }: NewStack): string {
   for (const [index, { machine, disk }] of nodes.entries()) {
     const entry = document.getIn(["config", "phoebe:nodes", index]) as YAMLMap;
     entry.commentBefore = ` ${machine.title}`;
-    (entry.get("installDisk", true) as Scalar).comment = ` ${describeDisk(disk)}`;
+    const installDisk = entry.get("installDisk", true);
+    const legacyId = isMap(installDisk) ? (installDisk.items[0]?.value as Scalar) : undefined;
+    (legacyId ?? (installDisk as Scalar)).comment = ` ${describeDisk(disk)}`;
     // Pulumi's YAML parser takes more texts for numbers than ours does, such as 2024_0117.
     const serial = entry.getIn(["pin", "serial"], true) as Scalar | undefined;
     const erased = entry.get("eraseData", true) as YAMLSeq<Scalar> | undefined;
-    for (const id of [serial, ...(erased?.items ?? [])]) if (id) id.type = "QUOTE_DOUBLE";
+    for (const id of [serial, legacyId, ...(erased?.items ?? [])]) if (id) id.type = "QUOTE_DOUBLE";
     if (erased) erased.commentBefore = ` ${dataOn(disk).join(", ").replace(/\s+/g, " ")}`;
   }
   return (
@@ -270,13 +285,18 @@ function schematicFor({ image, extensions }: Machine): string {
 /** The alias of each node's interface, so that shared patches need no kernel names. */
 const linkName = "lan";
 
-const nvidiaDocuments = [
-  ...["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({
-    kind: "KernelModuleConfig",
+function nvidiaDocuments(form: Form): object[] {
+  const modules = ["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({
     name,
-  })),
-  { kind: "SysctlConfig", params: { "net.core.bpf_jit_harden": "1" } },
-];
+  }));
+  return mergeDocuments([
+    // Each module is a document of its own, or an item of the legacy key's list.
+    ...(form === "legacy" ? [modules] : modules).flatMap((kernelModules) =>
+      documentsWith(form, { kernelModules }),
+    ),
+    ...documentsWith(form, { sysctls: { "net.core.bpf_jit_harden": "1" } }),
+  ]);
+}
 
 /** Private ranges to fall back on, the least used first. */
 const subnetCandidates = {
@@ -312,22 +332,23 @@ export function withDnsAddress(text: string, nodes: NewStack["nodes"]): string {
 }
 
 function* patchesFor({ nodes, vip, versions }: NewStack): Generator<FileEntry> {
+  // All settings that are written here got their documents in the same version of Talos.
+  const form = defaultForm("node", versions.talosContract);
   for (const node of nodes) {
     const folder = `nodes/${node.hostname}`;
     const comment = `Other patches refer to this interface as ${linkName}.`;
     yield patchFile(`${folder}/network`, comment, networkDocuments(node));
     if (node.machine.extensions.some(({ name }) => name.includes("nvidia")))
-      yield patchFile(`${folder}/gpu`, "Required by the NVIDIA driver.", nvidiaDocuments);
+      yield patchFile(`${folder}/gpu`, "Required by the NVIDIA driver.", nvidiaDocuments(form));
   }
   const subnets = chooseSubnets(nodes);
   if (subnets) {
     const comment = "Talos's default subnets overlap a network of these machines.";
-    yield patchFile("global/subnets", comment, documentsWith("document", subnets));
+    yield patchFile("global/subnets", comment, mergeDocuments(documentsWith(form, subnets)));
   }
   if (nodes.every(({ role }) => role === "controlplane")) {
     const comment = "Pods run on these nodes, so load balancers such as MetalLB must use them too.";
     const nodeLabels = { "node.kubernetes.io/exclude-from-external-load-balancers": deletion };
-    const form = defaultForm("node", versions.talosContract);
     yield patchFile("controller/load-balancers", comment, documentsWith(form, { nodeLabels }));
   }
   if (vip) {

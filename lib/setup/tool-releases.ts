@@ -2,12 +2,13 @@
 import type { Download } from "../clients/net/download.ts";
 
 /**
- * The versions for which a project has no setting of its own. Talos and Kubernetes are those of a
- * project's first stack. Helm 4 is what Flux uses, so Flux takes over a release without a restart.
+ * The versions for which a project has no setting of its own. The guide links to this Talos, and a
+ * new stack gets this Kubernetes if its Talos supports it.
+ * Helm 4 is what Flux uses, so Flux takes over a release without a restart.
  */
 export const defaultVersions = {
   // renovate: depName=siderolabs/talos
-  talos: "v1.14.7",
+  talos: "v1.15.0",
   // renovate: depName=kubernetes/kubernetes
   kubernetes: "v1.37.3",
   // renovate: depName=pulumi/pulumi
@@ -17,6 +18,9 @@ export const defaultVersions = {
   // renovate: depName=getsops/sops
   sops: "v3.13.3",
 };
+
+/** The Kubernetes of a new stack whose Talos is too old for the default. */
+export const previousKubernetes = "v1.36.3";
 
 /** This computer's architecture, as Go names it. */
 export const arch = process.arch === "x64" ? "amd64" : process.arch;

@@ -32,7 +32,7 @@ const selections: Record<string, () => Promise<unknown>[]> = {
     talos.maintenanceStage(address),
     talos.existingInstallation(address),
     talos.diskContents(address, "maintenance"),
-    inspectMachine(talos, address, "v1.13"),
+    inspectMachine(talos, address),
   ],
   everything: () => [
     ...health(),

@@ -117,7 +117,7 @@ async function addWorker(lab: Lab): Promise<string> {
     patches: lab.path("stack"),
     apps: [stack.apps, lab.path("more")],
   });
-  await preinstall(lab, "worker", "v1.14.0");
+  await preinstall(lab, "worker", "v1.14.9");
   // Without `reboot: kexec`, the upgrade to the declared version would hang in the firmware.
   await lab.fault("worker", "cold-boot-fails");
   const { text } = await lab.upWithoutCheck();

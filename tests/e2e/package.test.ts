@@ -315,7 +315,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     await shell.phoebe("init", "127.185.0.11", "--stack", "home");
     await shell.phoebe("integrate", "github");
     await hardware.stop();
-    setTalosVersion("v1.14.1");
+    expect(readFileSync(stackFile, "utf8"), "as booted").toContain("talosVersion: v1.14.1");
     await commit(repository);
 
     const files = (await git(shell.cwd, "ls-files")).split("\n");

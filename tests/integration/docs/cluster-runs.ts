@@ -50,7 +50,7 @@ export function healthCheck(sim: Simulation): Promise<string> {
   };
   sim.cluster.addons.read = (_, path) => answers[path];
   sim.stack.healthChecks = [check];
-  sim.stack.node("w1").talosVersion = "v1.14.8";
+  sim.stack.node("w1").talosVersion = "v1.15.1";
   return previewText(sim);
 }
 

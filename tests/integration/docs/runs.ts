@@ -10,7 +10,6 @@ import { readStatus } from "../../../lib/operations/status.ts";
 import { changedValues } from "../../../lib/releases/values.ts";
 import { formatReleases } from "../../../lib/rollout/format/releases.ts";
 import { showValueChanges } from "../../../lib/rollout/model/show-changes.ts";
-import type { Machine } from "../../../lib/setup/new-stack.ts";
 import { Simulation } from "../../simulation/simulation.ts";
 import { previewText } from "../../simulation/support/helpers.ts";
 import { planRun } from "../../simulation/support/plan-run.ts";
@@ -18,11 +17,12 @@ import { defaultTimeouts } from "../../simulation/support/stack.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 import { talhelperConfigs } from "../setup/import/talhelper.ts";
 import { backup, healthCheck, restore, staticAddress } from "./cluster-runs.ts";
+import { newMachine } from "./machines.ts";
 import { projectRuns } from "./project-runs.ts";
 
 const setup = {
   workers: 1,
-  stack: { talosVersion: "v1.14.7", kubernetesVersion: "v1.37.3", ...defaultTimeouts },
+  stack: { talosVersion: "v1.15.0", kubernetesVersion: "v1.37.3", ...defaultTimeouts },
 };
 
 /** Returns a run that edits a healthy cluster of c1, c2, c3 and w1, and then prints something. */
@@ -33,7 +33,7 @@ const after =
     return print(sim);
   };
 
-const declareUpgrade = ({ stack }: Simulation) => Object.assign(stack, { talosVersion: "v1.14.8" });
+const declareUpgrade = ({ stack }: Simulation) => Object.assign(stack, { talosVersion: "v1.15.1" });
 
 async function statusText(sim: Simulation): Promise<string> {
   const declared = sim.stack.declare();
@@ -54,37 +54,10 @@ async function statusText(sim: Simulation): Promise<string> {
   return stripVTControlCharacters(lines.join("\n"));
 }
 
-function newMachine(number: number): Machine {
-  const [address, mac] = [`192.168.1.1${number}`, `02:00:00:00:00:0${number}`];
-  const disk = {
-    id: "nvme0n1",
-    dev_path: "/dev/nvme0n1",
-    size: 500e9,
-    pretty_size: "500 GB",
-    transport: "nvme",
-  };
-  return {
-    address,
-    mac,
-    identifiers: { mac },
-    network: `${address}/24`,
-    networks: [`${address}/24`],
-    nameservers: [],
-    talosVersion: "v1.14.7",
-    secureBoot: false,
-    platform: "metal",
-    arch: "amd64",
-    title: "Mini PC",
-    disks: [{ ...disk, serial: `S5GX000${number}`, volumes: [] }],
-    image: {},
-    extensions: [],
-  };
-}
-
 async function init(): Promise<string> {
   const options = { stack: "home", vip: "192.168.1.10" };
   const answers = await askQuestions([1, 2, 3].map(newMachine), options);
-  const versions = { ...setup.stack, talosContract: "v1.14" };
+  const versions = { ...setup.stack, talosContract: "v1.15" };
   const stack = { ...answers, versions, secrets: undefined };
   return `${formatNewStack(stack)}\n\n${formatInitSteps(["pulumi up"])}`;
 }
@@ -121,8 +94,8 @@ async function changedReleases(): Promise<string> {
   return formatReleases([
     {
       name: "kube-system/cilium",
-      from: "1.20.1",
-      to: "1.20.2",
+      from: "1.20.5",
+      to: "1.20.6",
       values: [],
       effect: [
         { type: "restarts", object: "DaemonSet cilium" },
@@ -131,8 +104,8 @@ async function changedReleases(): Promise<string> {
     },
     {
       name: "kube-system/coredns",
-      from: "1.47.0",
-      to: "1.47.0",
+      from: "1.50.10",
+      to: "1.50.10",
       values: showValueChanges(changedValues({ replicaCount: 2 }, { replicaCount: 3 }), [], true),
       effect: [{ type: "changes", object: "Deployment coredns" }],
     },

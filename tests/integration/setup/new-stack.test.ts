@@ -17,11 +17,11 @@ import { writeFiles } from "../../../lib/util/files.ts";
 import { project } from "../../support/project.ts";
 import { machine } from "../../unit/setup/new-stack.fixtures.ts";
 
-function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {
+function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">, talosContract = "v1.14") {
   const versions = {
-    talosVersion: "v1.14.1",
-    talosContract: "v1.14",
-    kubernetesVersion: "v1.37.3",
+    talosVersion: `${talosContract}.1`,
+    talosContract,
+    kubernetesVersion: "v1.36.3",
   };
   const { stackFile, files } = generateStackFiles({
     name: "home",
@@ -74,6 +74,29 @@ describe("the generated stack is valid", () => {
     );
   });
 });
+
+test.each(["v1.13", "v1.14", "v1.15"])(
+  "Talos %s accepts every generated patch",
+  async (contract) => {
+    const extensions = [{ name: "siderolabs/nvidia-open-gpu-kernel-modules-lts", why: "its GPU" }];
+    const machines = [1, 2, 3].map((number) =>
+      machine(number, { extensions, nameservers: ["10.244.0.1", "10.96.0.1"] }),
+    );
+    const options = {
+      stack: "unused",
+      vip: "10.0.0.8",
+      addresses: "10.0.0.11,10.0.0.12,10.0.0.13",
+    };
+    const { configs, warnings } = await generateAndRead(
+      await askQuestions(machines, options),
+      contract,
+    );
+    expect(warnings).toEqual([]);
+    const serial = machines[0]?.disks[0]?.serial ?? expect.unreachable();
+    for (const text of [serial, "nvidia_uvm", "bpf_jit_harden", "10.42.0.0/16", "10.43.0.0/16"])
+      expect(configs.get("unused-1")).toContain(text);
+  },
+);
 
 test.each([
   [1, false],

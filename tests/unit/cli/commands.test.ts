@@ -4,7 +4,7 @@
  */
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { formatMachine, warnOfNewerTalos } from "../../../cli/init/format.ts";
+import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
@@ -109,15 +109,6 @@ test("init wraps hardware descriptions at 100 columns, without losing a word", (
   const text = formatMachine(machine as unknown as Machine);
   expect(text).not.toMatch(/.{101}/);
   expect(text.replace(/\s+/g, " ")).toContain(why);
-});
-
-test("init warns once of the machines that have booted a newer minor version of Talos", () => {
-  const machines = ["v1.15.0", "v1.14.9", "v1.15.0"].map(
-    (talosVersion, index) => ({ talosVersion, address: `192.0.2.${index + 1}` }) as Machine,
-  );
-  expect(warnOfNewerTalos(machines, "v1.14.7")).toEqual([
-    expect.stringMatching(/^192.0.2.1, 192.0.2.3: .*v1.15.0.*v1.14.7/),
-  ]);
 });
 
 test("init quotes a partition's name, which the machine chooses, in the command that wipes it", () => {

@@ -119,7 +119,7 @@ test("a request that times out names the machine, and what to do", async () => {
     machineFacts: timeOut,
     architecture: timeOut,
   };
-  await expect(inspectMachine(talos as never, "10.0.0.1", "v1.14")).rejects.toThrow(
+  await expect(inspectMachine(talos as never, "10.0.0.1")).rejects.toThrow(
     /Cannot read the \w+ of the machine at 10.0.0.1: .*timed out.*init again/s,
   );
 });

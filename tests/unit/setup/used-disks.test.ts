@@ -26,7 +26,7 @@ async function inspectDisks(): Promise<readonly Disk[]> {
     diskContents: async () => [{ device: "/dev/sda1", parent: "/dev/sda" }],
     architecture: async () => "amd64",
   };
-  return (await inspectMachine(talos as unknown as Talos, "192.0.2.5", "v1.14")).disks;
+  return (await inspectMachine(talos as unknown as Talos, "192.0.2.5")).disks;
 }
 
 test("an MBR and an unknown filesystem are shown as data", async () => {

@@ -32,13 +32,13 @@ test("a typical comment", async () => {
     installDisk: "/dev/sda",
   }));
   const { root, run } = cliProject({
-    "Pulumi.home.yaml": stackFile({ nodes, talosVersion: "v1.14.7", apps: [] }),
+    "Pulumi.home.yaml": stackFile({ nodes, talosVersion: "v1.15.0", apps: [] }),
     "patches/global/sysctls.yaml": 'machine: { sysctls: { vm.swappiness: "60" } }\n',
   });
   await commitAll(root);
   const edit = (file: string, from: string, to: string) =>
     writeFileSync(join(root, file), readFileSync(join(root, file), "utf8").replace(from, to));
-  edit("Pulumi.home.yaml", "v1.14.7", "v1.14.8");
+  edit("Pulumi.home.yaml", "v1.15.0", "v1.15.1");
   edit("patches/global/sysctls.yaml", "60", "10");
 
   await run("ci", "check", "out", "--base", "HEAD");

@@ -145,7 +145,7 @@ describe.each([
 
   test("init finds a blank machine's network and its one disk", async () => {
     serve(recordedCalls(minor, "maintenance"), resources("blockdevices"));
-    expect(await inspectMachine(talos, c2, `v${minor}`)).toMatchObject({
+    expect(await inspectMachine(talos, c2)).toMatchObject({
       arch: "amd64",
       talosVersion,
       mac: "52:54:00:05:00:0c",
@@ -180,7 +180,7 @@ describe("the resources that talosctl printed", () => {
       printedResources(recorded("maintenance-get-extensions")),
       resources("blockdevices"),
     );
-    expect((await inspectMachine(talos, c2, "v1.14")).image).toEqual({ customization: {} });
+    expect((await inspectMachine(talos, c2)).image).toEqual({ customization: {} });
   });
 
   test.each([

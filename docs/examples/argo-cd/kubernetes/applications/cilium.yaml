@@ -8,7 +8,7 @@ spec:
   sources:
     - repoURL: https://helm.cilium.io
       chart: cilium
-      targetRevision: 1.20.2
+      targetRevision: 1.20.6
       helm:
         releaseName: cilium
         valueFiles: [$git/kubernetes/values/cilium.yaml]

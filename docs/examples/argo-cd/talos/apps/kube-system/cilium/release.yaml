@@ -1,5 +1,5 @@
 chart: cilium
-version: 1.20.2
+version: 1.20.6
 repository: https://helm.cilium.io
 lifecycle: bootstrap
 cni: true
