@@ -7,15 +7,10 @@ import type { Node } from "../config/schema.ts";
 import { toPulumiConfig } from "../config/settings.ts";
 import { defaultSubnets } from "../machine-config/cluster-subnets.ts";
 import { identityOf, stableSelectorOf } from "../machine-config/disk-contents.ts";
-import {
-  defaultForm,
-  deletion,
-  documentsWith,
-  type Form,
-  mergeDocuments,
-} from "../machine-config/forms.ts";
+import { defaultForm, deletion, documentsWith, mergeDocuments } from "../machine-config/forms.ts";
 import { isBootImage } from "../machine-config/install-disk.ts";
 import type { Role } from "../machine-config/parse.ts";
+import type { Form } from "../machine-config/settings/row.ts";
 import { hostPort, subnetsOverlap } from "../util/address.ts";
 import { projectRoot } from "../util/paths.ts";
 import type { Extension } from "./extensions.ts";
