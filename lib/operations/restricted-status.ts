@@ -50,7 +50,7 @@ export async function readRestrictedStatus(
     ({ address }) => [address, context.talos.probe(address)] as const,
   );
   const [api, membership] = await Promise.all([
-    observeApi(context, new Map(handshakes)),
+    observeApi(context, new Map(handshakes), declared.nodes),
     orUnknown(readMembership(context)),
   ]);
   const observed: Observed = { nodes: new Map(), api };

@@ -1,8 +1,9 @@
 /** The time that the probes add to each node's change. */
+
 import { expect, test } from "vitest";
 import { connectToLab } from "../../lab/connect.ts";
+import { allProbes } from "../../lib/rollout/model/conditions.ts";
 import { findRequiredProbes } from "../../lib/rollout/probes/required.ts";
-import { allProbes } from "../../lib/rollout/probes/result.ts";
 import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 

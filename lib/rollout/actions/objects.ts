@@ -12,14 +12,14 @@ import { UserError } from "../../util/errors.ts";
 import { isWorkloadName } from "../../util/object-names.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { recordReleases } from "../gates/baseline/gate.ts";
+import { readObjectDigests } from "../gates/baseline/undone-releases.ts";
 import { withReleaseLease } from "../gates/lease.ts";
 import { describeBeforeChange } from "../health/release.ts";
 import { type ChangedRelease, releasesIn } from "../model/baseline.ts";
 import { type Context, rememberDisruption } from "../model/context.ts";
-import type { Declared } from "../model/declared.ts";
+import type { Declared, NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
-import { tryApi, withApi } from "../observe/kubernetes.ts";
-import { readContentDigest } from "../observe/objects.ts";
+import { withApi } from "../observe/kubernetes.ts";
 import { readBaseline } from "../observe/read-baseline.ts";
 import { readRelease } from "../observe/release.ts";
 
@@ -29,14 +29,25 @@ import { readRelease } from "../observe/release.ts";
  *
  * @param names - In the form of util/object-names.ts.
  */
-export async function beginObjects(
+export function beginObjects(context: Context, { nodes }: Declared, names: readonly string[]) {
+  return recordObjects(
+    context,
+    nodes.filter(({ paused }) => !paused),
+    names,
+  );
+}
+
+/** Like `beginObjects`. `isOfTalos` says that the objects are those of Talos's manifests. */
+export async function recordObjects(
   context: Context,
-  { nodes }: Declared,
+  peers: readonly NodeRef[],
   names: readonly string[],
+  isOfTalos?: true,
 ): Promise<void> {
-  const peers = nodes.filter(({ paused }) => !paused);
   const record = async () => {
-    const objects = await pMap(names, (name) => describe(context, name), { concurrency: 8 });
+    const objects = await pMap(names, (name) => describe(context, name, isOfTalos), {
+      concurrency: 8,
+    });
     await recordReleases(context, peers, objects);
     return { handsOver: false };
   };
@@ -55,24 +66,12 @@ export async function beginObjects(
 }
 
 /** Describes an object right before its change, for the baseline. */
-async function describe(context: Context, name: string): Promise<ChangedRelease> {
+async function describe(context: Context, name: string, isOfTalos?: true): Promise<ChangedRelease> {
   // A conversion webhook may be down. The object then counts as neither new nor undone.
-  const digests = (await readDigests(context, name)) ?? ["unknown"];
-  if (!isWorkloadName(name)) return { name, templates: digests };
+  // Talos's objects may be secret, and are undone when the machine config is.
+  const digests = (isOfTalos ? undefined : await readObjectDigests(context, name)) ?? ["unknown"];
+  if (!isWorkloadName(name)) return { name, templates: digests, isOfTalos };
   const { workloads, ...scope } = await readRelease(context, name);
   const { templates, faults } = describeBeforeChange(name, workloads, scope);
-  return { name, templates: [...digests, ...templates], faults };
-}
-
-/** Returns an object's digest, or none if it does not exist. Undefined if it cannot be read. */
-const readDigests = (context: Context, name: string): Promise<string[] | undefined> =>
-  tryApi(context, async (api) => [(await readContentDigest(api, name)) ?? []].flat());
-
-/** Whether an object is as it was before the rollout. A new object has to be gone. */
-export async function isObjectUndone(
-  context: Context,
-  { name, templates }: ChangedRelease,
-): Promise<boolean> {
-  const digests = await readDigests(context, name);
-  return digests !== undefined && digests[0] === templates[0];
+  return { name, templates: [...digests, ...templates], faults, isOfTalos };
 }

@@ -3,7 +3,8 @@
  *
  * `talosctl upgrade-k8s` would overwrite every object of every manifest. So the baseline records
  * what a control plane node rendered before its edit. After the last node, only the objects that it
- * now renders differently are applied, and their workloads are verified. Nothing is deleted.
+ * now renders differently are applied, in the stages of plain objects (objects.ts). Nothing is
+ * deleted.
  */
 
 import { createHmac } from "node:crypto";
@@ -16,25 +17,22 @@ import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { readSetting, toPem } from "../../machine-config/read.ts";
 import { ApiError, failedAs, RetryableError } from "../../util/errors.ts";
 import { stringsIn, valueAt } from "../../util/values.ts";
-import { waitUntilClear } from "../gates/baseline/compare.ts";
 import { updateBaseline, writeBaseline } from "../gates/baseline/write.ts";
-import { afterManifestsApplied, withManifests } from "../halt/transitions.ts";
-import { withoutAllowed } from "../health/faults.ts";
-import { judgeWorkload } from "../health/release.ts";
+import { closeTests, openTests } from "../halt/open-tests.ts";
 import { controllerKinds, digestOf } from "../health/workloads.ts";
-import { type Baseline, emptyBaseline } from "../model/baseline.ts";
+import { type Baseline, emptyBaseline, testsIn } from "../model/baseline.ts";
 import { configsOf } from "../model/change.ts";
-import { allowedIn, type Context } from "../model/context.ts";
+import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
-import { sleep, waitFor, waitUpTo } from "../model/wait.ts";
-import { anyApiServer, listNodes, withApi } from "../observe/kubernetes.ts";
+import { waitFor, waitUpTo } from "../model/wait.ts";
+import { anyApiServer, withApi } from "../observe/kubernetes.ts";
 import { readBaseline } from "../observe/read-baseline.ts";
-import { listWorkloadsIn } from "../observe/release.ts";
 import { StopError } from "../stop/error.ts";
-import { stuckPodEvictor } from "./await-workloads.ts";
+import { recordObjects } from "./objects.ts";
 import type { Attempt } from "./pending-change.ts";
+import { verifyObjects } from "./release.ts";
 
 /**
  * Records a control plane node's manifests before an edit that may alter them. Without the
@@ -73,7 +71,10 @@ const withManifestsDue = (
   baseline: Baseline,
   { hostname }: NodeRef,
   digests: Readonly<Record<string, string>>,
-): Baseline => withManifests(baseline, { digests, ...baseline.manifests, hostname, isDue: true });
+): Baseline => ({
+  ...openTests(baseline, { kind: "manifests" }),
+  manifests: { digests, ...baseline.manifests, hostname },
+});
 
 /**
  * Applies the objects that the rollout's edits have altered, and waits for their workloads.
@@ -86,22 +87,32 @@ export async function updateManifests(context: Context, peers: readonly NodeRef[
   const { manifests } = baseline ?? {};
   const members = peers.filter(isControlPlane);
   const node = members.find(({ hostname }) => hostname === manifests?.hostname) ?? members[0];
-  if (!baseline || !manifests?.isDue || !node) return;
+  if (!manifests || testsIn(baseline, "manifests").length === 0 || !node) return;
 
   const { objects, digests, active } = await readManifests(context, node);
   const altered = objects.filter((each) => manifests.digests[idOf(each)] !== digests[idOf(each)]);
-  const due = withRestarts(objects, altered, context.clusterClock.now());
+  const due: ManifestObject[] = [];
+  for (const object of withRestarts(objects, altered, context.clusterClock.now()))
+    if (await withApi(context, (api) => isLeftToTalos(context, api, object))) due.push(object);
+  const names = due.map(objectNameOf);
+  const storeDigests = (known: typeof digests, isDone: boolean) =>
+    store(context, (stored) => ({
+      ...closeTests(stored, ({ kind }) => kind === "manifests" && isDone),
+      manifests: { ...manifests, digests: known },
+    }));
+
   if (due.length > 0) {
-    await store(context, (stored) => afterManifestsApplied(stored, altered.map(idOf)));
-    const applied: ManifestObject[] = [];
-    for (const object of due)
-      if (await withApi(context, (api) => apply(context, api, object, active)))
-        applied.push(object);
-    await awaitWorkloads(context, peers, baseline, applied.filter(isWorkload));
+    await recordObjects(context, peers, names, true);
+    // Without its digest, the next run applies an object whatever that run declares.
+    const ids = altered.map(idOf);
+    await storeDigests(
+      Object.fromEntries(Object.entries(manifests.digests).filter(([id]) => !ids.includes(id))),
+      false,
+    );
+    for (const object of due) await withApi(context, (api) => apply(context, api, object, active));
   }
-  await store(context, (stored) =>
-    withManifests(stored, { ...manifests, ...stored.manifests, digests, isDue: false }),
-  );
+  await storeDigests(digests, true);
+  await verifyObjects(context, names, peers);
 }
 
 const store = (context: Context, next: (stored: Baseline) => Baseline) =>
@@ -111,6 +122,14 @@ const namespaceOf = ({ metadata }: ManifestObject) => metadata.namespace ?? "def
 const idOf = (object: ManifestObject) =>
   digestOf([object.kind, namespaceOf(object), object.metadata.name]);
 const isWorkload = ({ kind }: ManifestObject) => controllerKinds.some((each) => each === kind);
+
+/** Returns an object's name in the form of util/object-names.ts. */
+function objectNameOf(object: ManifestObject): string {
+  const { apiVersion, kind, metadata } = object;
+  const type = [kind, ...apiVersion.split("/").slice(0, -1)].join(".");
+  const namespace = isWorkload(object) ? namespaceOf(object) : metadata.namespace;
+  return [type, namespace, metadata.name].filter(Boolean).join("/");
+}
 
 /** Reads a node's objects. They may be secret, so their digests have a key that never changes. */
 async function readManifests(context: Context, node: NodeRef) {
@@ -160,31 +179,37 @@ const annotated = (metadata: { annotations?: object } | undefined, annotations: 
 /** The field managers of Helm, Flux, Argo CD and Pulumi, which take over what Talos has created. */
 const deployers = /^(helm|kustomize-controller|argocd|pulumi)/;
 
+async function pathOf(api: KubernetesClient, object: ManifestObject): Promise<string | undefined> {
+  const metadata = { ...object.metadata, namespace: namespaceOf(object) };
+  const collection = await findCollection(api, { ...object, metadata });
+  return collection && pathIn(collection, object);
+}
+
+/** Whether no other tool deploys an object now. Warns otherwise. */
+async function isLeftToTalos(context: Context, api: KubernetesClient, object: ManifestObject) {
+  const path = await pathOf(api, object);
+  const live = path ? await api.find<{ metadata?: Metadata }>(path) : undefined;
+  const owner = live?.metadata?.managedFields?.find(({ manager = "" }) => deployers.test(manager));
+  if (!owner) return true;
+  const text = `${object.kind} ${object.metadata.name} keeps its values, because ${owner.manager} manages it. Edit it there too`;
+  warn(context, { text });
+  return false;
+}
+
 /**
- * Applies an object as `talosctl upgrade-k8s` does, unless another tool deploys that object now.
+ * Applies an object as `talosctl upgrade-k8s` does.
  *
  * @param config - The machine config whose values an error may quote.
- * @returns Whether the object was applied.
  */
 async function apply(
   context: Context,
   api: KubernetesClient,
   object: ManifestObject,
   config: string,
-): Promise<boolean> {
+): Promise<void> {
   const name = `${object.kind} ${object.metadata.name}`;
-  const metadata = { ...object.metadata, namespace: namespaceOf(object) };
-  const collection = await findCollection(api, { ...object, metadata });
-  if (!collection) throw new RetryableError(`the cluster does not serve the kind of ${name}`);
-  const path = pathIn(collection, object);
-  const live = await api.find<{ metadata?: Metadata }>(path);
-  const owner = live?.metadata?.managedFields?.find(({ manager = "" }) => deployers.test(manager));
-  if (owner) {
-    const text = `${name} keeps its values, because ${owner.manager} manages it. Edit it there too`;
-    warn(context, { text });
-    return false;
-  }
-
+  const path = await pathOf(api, object);
+  if (!path) throw new RetryableError(`the cluster does not serve the kind of ${name}`);
   context.log(`updating ${name}`);
   const inventory = { "config.k8s.io/owning-inventory": "talos-bootstrap-manifests-inventory" };
   const body = { ...object, metadata: annotated(object.metadata, inventory) };
@@ -196,41 +221,4 @@ async function apply(
     const facts = object.kind === "Secret" ? [] : [hideQuotedValues(error.message, [config])];
     throw new StopError({ code: "manifest-rejected", about: name, facts });
   });
-  return true;
-}
-
-/** Waits until workloads are rolled out, and still are after `phoebe:minReadySeconds`. */
-async function awaitWorkloads(
-  context: Context,
-  peers: readonly NodeRef[],
-  baseline: Baseline,
-  objects: readonly ManifestObject[],
-): Promise<void> {
-  if (objects.length === 0) return;
-  const evictIfStuck = stuckPodEvictor(context);
-  const listIn = (api: KubernetesClient, namespace: string, own: readonly ManifestObject[]) =>
-    listWorkloadsIn(api, namespace, ({ kind, object }) =>
-      own.some((each) => each.kind === kind && each.metadata.name === object.metadata.name),
-    );
-  const compare = async (api: KubernetesClient) => {
-    const now = context.clusterClock.now();
-    const lists = [...Map.groupBy(objects, namespaceOf)].map((group) => listIn(api, ...group));
-    const [kubeNodes, ...workloads] = await Promise.all([listNodes(api), ...lists]);
-    const judged = workloads
-      .flat()
-      .map((each) => judgeWorkload(each, { peers, baseline, kubeNodes, now }))
-      .filter(({ remaining }) => remaining > 0);
-    await evictIfStuck(judged.flatMap(({ stuckAt }) => stuckAt ?? []));
-    const regressions = judged.map(({ condition, remaining, awaitedOn }) => ({
-      ...condition,
-      firstAdvice: "go back" as const,
-      hostnames: awaitedOn,
-      remaining,
-    }));
-    return { regressions: withoutAllowed(regressions, allowedIn(context)) };
-  };
-  context.report({ type: "phase", phase: "verifying" });
-  await waitUntilClear(context, peers, compare);
-  await sleep(context, context.cluster.minReadySeconds);
-  await waitUntilClear(context, peers, compare);
 }

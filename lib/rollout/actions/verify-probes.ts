@@ -1,10 +1,10 @@
 /** Runs the probes of one node's verification (verify.ts), and remembers their results. */
 
-import { recordFailed, recordPassed } from "../gates/baseline/evidence.ts";
-import { coreProbes, hasFailedLast } from "../halt/evidence.ts";
+import { recordFailures, recordPassed } from "../gates/baseline/missing-tests.ts";
+import { failedProbesOn } from "../halt/open-tests.ts";
 import { withoutTransitional } from "../health/between-nodes.ts";
 import { withoutAllowed } from "../health/faults.ts";
-import { type Condition, type ConditionType, failing } from "../model/conditions.ts";
+import { type Condition, type ConditionType, coreProbes, failing } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
@@ -13,7 +13,6 @@ import { stateIdOf } from "../model/skips.ts";
 import { orUnknown } from "../model/wait.ts";
 import { findPullFaults } from "../probes/app-images.ts";
 import { mayNeedEvictedPods, needsLastProbes, partnersOf } from "../probes/cluster.ts";
-import { toTestResults } from "../probes/core.ts";
 import { type ProbedNode, podSeconds, podSecondsAfter, runProbes } from "../probes/probes.ts";
 import {
   messagesByType,
@@ -26,10 +25,14 @@ import {
 import {
   judge,
   lacksShortNames,
+  obstacleOf,
   type ProbeResult,
   showsFailure,
   toCondition,
+  type Unpassed,
+  unpassedIn,
 } from "../probes/result.ts";
+import { causeOf } from "../probes/untested.ts";
 import type { Expectation } from "./check-node.ts";
 import { writeTransition } from "./pending-change.ts";
 
@@ -75,9 +78,10 @@ export class VerificationProbes {
 
     for (const result of results.filter(showsFailure)) this.#lastFailures.set(result.type, result);
     // A probe that has no room to run again keeps its last failure.
-    const { untested = [] } = this.#judge(results);
     const latest = results.map((result) =>
-      untested.includes(result) ? (this.#lastFailures.get(result.type) ?? result) : result,
+      result.kind === "no-room" || result.kind === "no-partner"
+        ? (this.#lastFailures.get(result.type) ?? result)
+        : result,
     );
     const { fails = [] } = this.#judge(latest);
     this.#finished.push(...latest.filter((result) => !fails.includes(result)));
@@ -123,11 +127,10 @@ export class VerificationProbes {
     const { baseline, onlyMakesRoom } = this.#expected;
     if (!baseline || !this.#unrequired) return;
     const results = [...this.#finished, ...this.#unrequired];
-    const types = toTestResults(this.#probed, coreProbes, results).flatMap((result) => {
-      const isExcused =
-        onlyMakesRoom && result.state === "blocked" && result.obstacle === "no-room";
-      return result.state === "passed" || isExcused ? result.type : [];
-    });
+    const isPending = (result: Unpassed) =>
+      !onlyMakesRoom || obstacleOf(causeOf({ results, allow: [] }, result)) !== "no-room";
+    const pending = typesOf(unpassedIn(results).filter(isPending));
+    const types = coreProbes.filter((type) => !pending.includes(type));
     const required = typesOf(results.filter(({ kind }) => kind === "passed"));
     await recordPassed(this.#context, this.#node, baseline, types, { required, beforeWrite });
   }
@@ -136,12 +139,7 @@ export class VerificationProbes {
   async recordFailed(faults: readonly Condition[]): Promise<void> {
     const { baseline, isRollback } = this.#expected;
     const failed = failing(faults).filter(({ type }) => coreProbes.some((it) => it === type));
-    const { hostname } = this.#node;
-    if (baseline && !isRollback)
-      await recordFailed(
-        this.#context,
-        failed.map(({ type }) => ({ hostname, type })),
-      );
+    if (baseline && !isRollback) await recordFailures(this.#context, failed);
   }
 
   /** Warns of the probes that were skipped, or had no room to run. */
@@ -169,17 +167,14 @@ export class VerificationProbes {
 
   #judge(results: readonly ProbeResult[], required?: readonly ConditionType[]) {
     const allow = allowedIn(this.#context);
-    const { baseline, isRollback } = this.#expected;
     const isAccepted = (probe: Condition) =>
       withoutAllowed(withoutTransitional([probe], allow), allow).length === 0;
-    const hasFailed = ({ type }: Condition) =>
-      !!baseline && !isRollback && hasFailedLast(baseline, this.#node.hostname, type);
     const moment = this.before?.isNew ? "newNode" : "afterNode";
-    return judge(results, moment, { isAccepted, hasFailed, required, allow });
+    return judge(results, moment, { isAccepted, required, allow });
   }
 
   get #probed(): ProbedNode {
-    const { config, peers = [], baseline } = this.#expected;
+    const { config, peers = [], baseline, isRollback } = this.#expected;
     const [node, allocatableBefore] = [this.#node, this.before?.allocatable];
     const required = [this.before?.probes, baseline?.probes?.[node.hostname]];
     return {
@@ -188,6 +183,7 @@ export class VerificationProbes {
       peers: partnersOf(node, peers, baseline),
       allocatableBefore,
       lacksShortNames: required.some((each) => lacksShortNames(each)),
+      failures: isRollback ? [] : failedProbesOn(baseline, node.hostname),
     };
   }
 }

@@ -22,6 +22,7 @@ import { describeFault } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
 import {
   type Baseline,
+  findRelease,
   haltedNodesIn,
   isReverted,
   precedesEdit,
@@ -35,7 +36,8 @@ import { parseImageId } from "../model/node-state.ts";
 import { allowForRun } from "../stop/override-remedies.ts";
 import { command, edit, type Remedy, type Revert, repair, undoReleases } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
-import { type Damage, firstAdviceFor, placesOf, type Regression } from "./regressions.ts";
+import { placesOf } from "./compared.ts";
+import { type Damage, firstAdviceFor, type Regression } from "./regressions.ts";
 
 /** What each changed node runs now, by hostname. A node that did not answer is missing. */
 export type RunningSystems = ReadonlyMap<string, SystemState>;
@@ -250,9 +252,15 @@ function changesConfigOrSchematic({ kind, replaced, set }: RecordedChange): bool
   return kind === "config" || (kind === "upgrade" && schematicOf(replaced) !== schematicOf(set));
 }
 
-/** Adds to the advice to undo an edit the objects that the edit has created. */
-export function withNewObjects(baseline: Baseline | undefined, remedy: Remedy): Remedy {
-  if (remedy.action !== "go-back") return remedy;
+/**
+ * Adds to the advice to undo an edit the objects that the edit has created. Talos's objects are left
+ * out, because they go back with the machine config.
+ */
+export function withNewObjects(baseline: Baseline | undefined, given: Remedy): Remedy {
+  if (given.action !== "go-back" || !given.releases) return given;
+  const releases = given.releases.filter((name) => !findRelease(baseline, name)?.isOfTalos);
+  if (releases.length === 0) return { action: "fix" };
+  const remedy = { ...given, releases };
   const newObjects = (baseline?.releases ?? [])
     .filter(({ name, templates }) => isObjectName(name) && templates.length === 0)
     .map(({ name }) => name)

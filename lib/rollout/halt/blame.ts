@@ -10,7 +10,7 @@
 
 import { type Baseline, haltedNodesIn, type ProposedChange } from "../model/baseline.ts";
 import { type Condition, isEssential } from "../model/conditions.ts";
-import { placesOf } from "./regressions.ts";
+import { placesOf } from "./compared.ts";
 import { undoesChange } from "./reverts.ts";
 
 /**

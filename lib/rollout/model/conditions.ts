@@ -91,22 +91,27 @@ export type ConditionType =
   // Only for `phoebe status`:
   | "Schedulable" | "EtcdMemberListed";
 
+/** The name of each probe in messages and overrides. Results are reported in this order. */
 // biome-ignore format: a table
-const probeTypes = [
-  "PodStarts",            // A new pod starts.
-  "ImagePulls",           // That pod's image can be pulled again.
-  "KubeletAnswers",       // An API server reaches the kubelet, for that pod's log.
-  "PodReachable",         // Full-size packets pass through a Service, to pods on other nodes.
-  "NamesResolve",         // A new pod resolves a Service's full name and its short name.
-  "ExternalNamesResolve", // It resolves a name outside the cluster, if `EgressWorks` needs none.
-  "EgressWorks",          // A new pod connects to a host outside the cluster.
-  "TimeServerAnswers",    // The node reaches a time server, as its next boot has to.
-  "EndpointAnswers",      // The cluster's endpoint accepts connections. `status` reads this too.
-] as const;
-/** What is tested around a change that may affect a service. probes/probes.ts names each type. */
-export type ProbeType = (typeof probeTypes)[number];
+export const probeNames = {
+  PodStarts:            "pod-start",      // A new pod starts.
+  ImagePulls:           "image-pull",     // That pod's image can be pulled again.
+  KubeletAnswers:       "kubelet-api",    // An API server reaches the kubelet, for that pod's log.
+  PodReachable:         "pod-network",    // Full-size packets pass through a Service, to other nodes.
+  NamesResolve:         "cluster-dns",    // A new pod resolves a Service's full and short name.
+  ExternalNamesResolve: "external-names", // It resolves an outside name, if `EgressWorks` needs none.
+  EgressWorks:          "egress",         // A new pod connects to a host outside the cluster.
+  TimeServerAnswers:    "time-server",    // The node reaches a time server, as its next boot has to.
+  EndpointAnswers:      "endpoint",       // The cluster's endpoint answers. `status` reads this too.
+} as const;
+/** What is tested around a change that may affect a service (probes/probes.ts). */
+export type ProbeType = keyof typeof probeNames;
+export const allProbes = Object.keys(probeNames) as readonly ProbeType[];
 
-export const isProbe = ({ type }: Condition) => probeTypes.some((each) => each === type);
+/** A pod starts, reaches another node and the API's Service, and resolves a name. */
+export const coreProbes: readonly ProbeType[] = ["PodStarts", "PodReachable", "NamesResolve"];
+
+export const isProbe = ({ type }: Pick<Condition, "type">) => Object.hasOwn(probeNames, type);
 
 /**
  * One fact about health, as plain data. Its subject and type identify it.

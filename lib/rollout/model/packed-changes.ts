@@ -13,13 +13,9 @@ const maxPlainLength = 64 * 1024;
 const params = { [constants.BROTLI_PARAM_QUALITY]: 5, [constants.BROTLI_PARAM_LGWIN]: 24 };
 
 /** Replaces the fields that hold those digests with `packedChanges`, if they are large. */
-export function packChanges(stored: {
-  changes: unknown;
-  rolledBack?: unknown;
-  evidence?: unknown;
-}): object {
-  const { changes, rolledBack, evidence, ...rest } = stored;
-  const text = JSON.stringify({ changes, rolledBack, evidence });
+export function packChanges(stored: Readonly<Record<string, unknown>>): object {
+  const { changes, rolledBack, open, testedValues, ...rest } = stored;
+  const text = JSON.stringify({ changes, rolledBack, open, testedValues });
   if (text.length <= maxPlainLength) return stored;
   return { ...rest, packedChanges: brotliCompressSync(text, { params }).toString("base64") };
 }

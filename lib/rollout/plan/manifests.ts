@@ -2,6 +2,7 @@
 
 import { isManifestChange, mayAlterManifests } from "../../machine-config/bootstrap-manifests.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
+import { testsIn } from "../model/baseline.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { type Finding, warning } from "../model/finding.ts";
 import { baselineIn } from "../observe/observe.ts";
@@ -13,7 +14,8 @@ export function explainManifests({ declared, observed }: PlanSources): Finding[]
   const edits = runningNodes(declared, observed)
     .filter(({ node }) => isControlPlane(node) && !node.paused)
     .flatMap(({ node, observedNode }) => changesBetween(observedNode.active, node.machineConfig));
-  const isDue = baselineIn(observed)?.manifests?.isDue || edits.some(mayAlterManifests);
+  const isDue =
+    testsIn(baselineIn(observed), "manifests").length > 0 || edits.some(mayAlterManifests);
   const message =
     "after the last node, the run updates the objects of Talos's manifests that the edit has " +
     "altered, such as kube-proxy's";

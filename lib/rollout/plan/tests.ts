@@ -1,4 +1,4 @@
-/** Says how an edit of a machine config has to be tested (halt/evidence.ts). */
+/** Says how an edit of a machine config has to be tested (halt/open-tests.ts). */
 
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { effectiveChanges } from "../../machine-config/impact.ts";

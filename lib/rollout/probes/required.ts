@@ -1,9 +1,8 @@
 /** Finds out before a node's change which of its probes work, and so are required afterwards. */
 
-import { coreProbes } from "../halt/evidence.ts";
-import { quoteFault } from "../health/facts.ts";
 import type { FailedProbes } from "../model/baseline.ts";
 import type { ConditionType, ProbeType } from "../model/conditions.ts";
+import { allProbes, coreProbes, probeNames } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
@@ -11,7 +10,7 @@ import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { sleep } from "../model/wait.ts";
 import { type ProbedNode, podSeconds, podSecondsAfter, runProbes } from "./probes.ts";
 import type { ProbeResult, Problem } from "./result.ts";
-import { allProbes, isOptional, judge, probeNames, showsFailure, toCondition } from "./result.ts";
+import { isOptional, judge, showsFailure, toCondition } from "./result.ts";
 
 /** The pause before a probe is tried again, in case DNS, the CNI or an API server is restarting. */
 const restartSeconds = 15;
@@ -59,7 +58,7 @@ export async function tryProbes(
     previous = results;
     results = [...results.filter((each) => !unclear.includes(each)), ...retried];
   }
-  const quoted = messagesByType(results, (problem) => quoteFault(problem, [probed.config]));
+  const quoted = messagesByType(results, (problem) => problem.quoted ?? problem.message);
   for (const [checks, message] of groupAlike(quoted))
     context.log(`${probed.node.hostname}: ${checks} did not pass before the change: ${message}`);
   return results;

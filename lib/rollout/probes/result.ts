@@ -3,15 +3,26 @@
 import { isAllowed } from "../../config/overrides.ts";
 import type { Obstacle } from "../model/baseline.ts";
 import type { Condition, ConditionType, ProbeType } from "../model/conditions.ts";
-import { condition, nodeSubject } from "../model/conditions.ts";
+import { condition, nodeSubject, probeNames } from "../model/conditions.ts";
 
-/** Why a probe has not passed. The component's own `error` may quote a secret. */
+interface Details {
+  readonly message: string;
+  /** The component's own error, which may quote a secret. */
+  readonly error?: string;
+  /** The message, followed by that error without the secrets of the node's config. */
+  readonly quoted?: string;
+  /** Whether the probe could not run, while its earlier failure stands (halt/open-tests.ts). */
+  readonly hasFailedBefore?: boolean;
+}
+
+/** Why a probe has not passed. */
 // biome-ignore format: a table
-export type Problem = { readonly message: string; readonly error?: string } & (
+export type Problem = Details & (
   | { kind: "failed"; reason: string }       // The probe has run, and what it tests does not work.
   | { kind: "inconclusive"; reason: string } // Its pod cannot start, or a host outside is down.
   | { kind: "refused" }                      // The API server has refused its pod.
   | { kind: "unanswered" }                   // One of phoebe's own requests has failed.
+  | { kind: "silent" }                       // The node itself does not answer.
   | { kind: "overdue" }                      // Its pod has given no result in time.
   | { kind: "no-room"; resource: string }    // The node lacks `pods`, `cpu` or `memory` for its pod.
   | { kind: "no-partner" }                   // No other node has room for the pod that it calls.
@@ -23,10 +34,16 @@ export const failed = (reason: string, message: string, error?: string) =>
 
 /** The outcome of one probe on one node. A probe that does not apply to the node has no result. */
 export type ProbeResult = Outcome & { readonly hostname: string; readonly type: ProbeType };
+export type Unpassed = Exclude<ProbeResult, typeof passed>;
+
+export const unpassedIn = (results: readonly ProbeResult[]) =>
+  results.filter((result) => result.kind !== "passed");
+export const passedIn = (results: readonly ProbeResult[]) =>
+  results.filter((result) => result.kind === "passed");
 
 /**
  * What a result means for its node. Before a change, it decides whether the probe is required
- * afterwards. Whether the change counts as tested is up to halt/untested.ts.
+ * afterwards. Whether the change counts as tested is up to untested.ts.
  */
 // biome-ignore format: a table
 type Meaning =
@@ -45,15 +62,13 @@ interface Known {
   readonly passedAnywhere?: readonly ConditionType[];
   /** The node's required probes. By default, all that have run. */
   readonly required?: readonly ConditionType[];
-  /** Whether a probe's failure stands in the baseline. A verification keeps its own failures. */
-  readonly hasFailed?: (probe: Condition) => boolean;
   /** Whether an override accepts a probe's failure. */
   readonly isAccepted?: (probe: Condition) => boolean;
   /** The user's overrides, of which `untested/<cause>` accepts that a probe cannot run. */
   readonly allow?: readonly string[];
 }
 
-type Cell = Meaning | ((probe: Condition, known: Known) => Meaning);
+type Cell = Meaning | ((result: ProbeResult & Partial<Details>, known: Known) => Meaning);
 /** A slow node may recover before its turn. If all nodes are slow, nothing else would be tested. */
 const ifAllSlow: Cell = ({ type }, { passedAnywhere }) =>
   passedAnywhere?.includes(type) ? "undecided" : "required";
@@ -63,10 +78,12 @@ const ifOthersPass: Cell = ({ type }, { passedAnywhere }) =>
 /** A full node tries to start a pod, which fails if its change took the room (`blameLostRoom`). */
 const ifPodStart: Cell = ({ type }) => (type === "PodStarts" ? "required" : "untested");
 /** A probe that has failed keeps failing while it has no room to run again. */
-const unlessFailed: Cell = (probe, { hasFailed }) => (hasFailed?.(probe) ? "fails" : "untested");
+const unlessFailed: Cell = ({ hasFailedBefore }) => (hasFailedBefore ? "fails" : "untested");
 /** Unless the endpoint is a virtual IP, it may need a router, a DNS record or an app. */
-const unlessEndpoint: Cell = ({ type, reason }) =>
-  type === "EndpointAnswers" && reason !== "VirtualIpDown" ? "warns" : "fails";
+const unlessEndpoint: Cell = (result) =>
+  result.type === "EndpointAnswers" && toCondition(result).reason !== "VirtualIpDown"
+    ? "warns"
+    : "fails";
 
 // biome-ignore format: a table
 const moments = [
@@ -86,6 +103,7 @@ const meanings: Record<Outcome["kind"], readonly [Cell, Cell, Cell, Cell, Cell]>
   inconclusive: ["skipped",     "skipped",  "fails",      "fails",      "fails"],
   refused:      ["skipped",     "skipped",  "fails",      "fails",      "warns"],
   unanswered:   ["undecided",   "skipped",  "fails",      "fails",      "fails"],
+  silent:       ["undecided",   "skipped",  "fails",      "fails",      "fails"],
   overdue:      [ifAllSlow,     "required", "fails",      "fails",      "fails"],
   "no-room":    [ifOthersPass,  ifPodStart, unlessFailed, unlessFailed, unlessFailed],
   "no-partner": [ifOthersPass,  "untested", unlessFailed, unlessFailed, unlessFailed],
@@ -117,7 +135,7 @@ export function judge(
     const { kind, type } = result;
     if (kind !== "passed" && isOptional(type) && moment.startsWith("before")) return "ignored";
     const cell = meanings[kind][moments.indexOf(moment)] as Cell;
-    const meaning = typeof cell === "function" ? cell(toCondition(result), known) : cell;
+    const meaning = typeof cell === "function" ? cell(result, known) : cell;
     if (meaning !== "fails") return meaning;
     if (known.required && !known.required.includes(type)) return "skipped";
     return known.isAccepted?.(toCondition(result)) || isWaived(result, known) ? "warns" : "fails";
@@ -125,15 +143,15 @@ export function judge(
 }
 
 /** Whether the user does without a probe that cannot run for this reason, and has not failed. */
-function isWaived(result: ProbeResult, { allow = [], hasFailed }: Known): boolean {
-  if (result.kind === "passed" || showsFailure(result) || hasFailed?.(toCondition(result)))
-    return false;
+function isWaived(result: ProbeResult, { allow = [] }: Known): boolean {
   const obstacle = obstacleOf(result);
   return obstacle !== undefined && isAllowed(allow, `untested/${obstacle}`);
 }
 
-/** Says what has kept a probe from running. Undefined if a node is at fault. */
-export function obstacleOf(problem: Problem): Obstacle | undefined {
+/** Says what has kept a probe from running. Undefined if it has passed, or counts as failed. */
+export function obstacleOf(problem: ProbeResult): Obstacle | undefined {
+  if (problem.kind === "passed" || problem.hasFailedBefore || showsFailure(problem))
+    return undefined;
   switch (problem.kind) {
     case "no-room":
     case "no-partner":
@@ -141,6 +159,7 @@ export function obstacleOf(problem: Problem): Obstacle | undefined {
     case "refused":
       return "refused";
     case "unanswered":
+    case "silent":
     case "overdue":
       return "no-answer";
     case "inconclusive":
@@ -154,20 +173,6 @@ export function obstacleOf(problem: Problem): Obstacle | undefined {
 export const showsFailure = ({ kind, type }: ProbeResult) =>
   kind === "failed" || (kind === "overdue" && type === "PodStarts");
 
-/** The name of each probe in messages and overrides. Results are reported in this order. */
-export const probeNames: Record<ProbeType, string> = {
-  PodStarts: "pod-start",
-  ImagePulls: "image-pull",
-  KubeletAnswers: "kubelet-api",
-  PodReachable: "pod-network",
-  NamesResolve: "cluster-dns",
-  ExternalNamesResolve: "external-names",
-  EgressWorks: "egress",
-  TimeServerAnswers: "time-server",
-  EndpointAnswers: "endpoint",
-};
-export const allProbes = Object.keys(probeNames) as readonly ProbeType[];
-
 /** Turns a result into a condition, for the code that compares and reports all kinds of health. */
 export function toCondition(result: ProbeResult) {
   const subject = nodeSubject(result, probeNames[result.type]);
@@ -175,4 +180,20 @@ export function toCondition(result: ProbeResult) {
   const ofKind = result.kind === "unanswered" ? "RequestFailed" : result.kind;
   const status = showsFailure(result) ? undefined : "Unknown";
   return condition(subject, result.type, { reason: ofKind, ...result, status });
+}
+
+/** Like `toCondition`, with the component's error as a part of the message. */
+export function toQuotedFault(result: Unpassed): Condition {
+  return toCondition({ ...result, message: result.quoted ?? result.message, error: undefined });
+}
+
+/** Lets a probe that could not run keep its failure, if it is among the node's `failures`. */
+export function withStandingFailure(
+  result: ProbeResult,
+  failures: readonly ConditionType[],
+): ProbeResult {
+  if (result.kind === "passed" || !obstacleOf(result) || !failures.includes(result.type))
+    return result;
+  const message = `the check ${probeNames[result.type]} has failed, and cannot be repeated: ${result.message}`;
+  return { ...result, message, hasFailedBefore: true };
 }

@@ -180,6 +180,7 @@ describe("a boot that does not end", () => {
       sim.cluster.baseline.data["baseline.json"] = JSON.stringify({
         ...baseline,
         format: 6,
+        regressions: {},
         changes,
       });
       sim.wait(120 + seconds);

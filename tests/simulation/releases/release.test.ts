@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { readStatus } from "../../../lib/operations/status.ts";
+import { regressionsIn } from "../../../lib/rollout/halt/open-tests.ts";
 import type { Machine } from "../model/machine.ts";
 import type { SimulatedRelease } from "../model/releases.ts";
 import type { Setup, Simulation } from "../simulation.ts";
@@ -325,6 +326,7 @@ test("a revert gets past a paused node, although version 0.2 has stored the base
   data["baseline.json"] = JSON.stringify({
     ...JSON.parse(data["baseline.json"]),
     format: 2,
+    regressions: regressionsIn(JSON.parse(data["baseline.json"])),
     halt: undefined,
     releases: [cilium.name],
   });

@@ -1,9 +1,9 @@
 /** How often a probe is tried before a change, and what then follows from its result. */
 
 import { describe, expect, test } from "vitest";
+import { allProbes } from "../../../lib/rollout/model/conditions.ts";
 import { findWorkingProbes } from "../../../lib/rollout/probes/cluster.ts";
 import { findRequiredProbes, tryProbes } from "../../../lib/rollout/probes/required.ts";
-import { allProbes } from "../../../lib/rollout/probes/result.ts";
 import { noAnswer } from "../model/process.ts";
 import type { Simulation } from "../simulation.ts";
 import { answerOf, declaredNode, ignoreCalls } from "../support/decisions.ts";

@@ -1,4 +1,4 @@
-/** A change spreads only after a node that has it has passed the core probes (halt/evidence.ts). */
+/** A change spreads only after a node that has it has passed the core probes (probes/untested.ts). */
 
 import { describe, expect, test } from "vitest";
 import type { Machine } from "../model/machine.ts";

@@ -155,7 +155,7 @@ describe("an edit of Talos's manifests", () => {
   });
 
   test.each([
-    ["crash", "halted"],
+    ["crash", "release-not-ready"],
     ["invalid", "manifest-rejected"],
   ] as const)("with the argument %s fails every run until it is undone", async (argument, code) => {
     const sim = await withAgent();

@@ -1,8 +1,9 @@
 /** The number and order of requests to Talos. Each request, or combined request, starts talosctl. */
+
 import { expect, test, vi } from "vitest";
 import { assertPeersAllow } from "../../../lib/rollout/gates/peers.ts";
+import { allProbes } from "../../../lib/rollout/model/conditions.ts";
 import { runProbes } from "../../../lib/rollout/probes/probes.ts";
-import { allProbes } from "../../../lib/rollout/probes/result.ts";
 import { answerOf, declaredNode, ignoreCalls } from "../support/decisions.ts";
 import { smallCluster } from "../support/helpers.ts";
 

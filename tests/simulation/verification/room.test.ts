@@ -195,7 +195,7 @@ describe("a halt at a failed probe, whose node is full by now,", () => {
 
   test("stays", async () => {
     const sim = await halted();
-    expectFailed(await sim.up(), ["halted", "w2: it has no room for a test pod"]);
+    expectFailed(await sim.up(), ["halted", "cannot be repeated: it has no room for a test pod"]);
     sim.stack.patch("network");
     await sim.up();
     expect(isEdited(sim.machine("c1"))).toBe(false);

@@ -1,7 +1,13 @@
 /** What each result of a probe means. */
+
 import { expect, test } from "vitest";
 import type { ProbeType } from "../../../lib/rollout/model/conditions.ts";
-import { judge, type ProbeResult, toCondition } from "../../../lib/rollout/probes/result.ts";
+import {
+  judge,
+  type ProbeResult,
+  toCondition,
+  withStandingFailure,
+} from "../../../lib/rollout/probes/result.ts";
 
 type Kind = ProbeResult["kind"];
 const resultOf = (kind: Kind, type: ProbeType = "NamesResolve", details = {}) =>
@@ -61,7 +67,7 @@ test.each<Moment>(["afterNode", "afterRelease"])(
 test.each(afterChanges)("at %s, a probe without room fails only if it has failed", (moment) => {
   for (const result of withoutRoom.map((kind) => resultOf(kind))) {
     expect(meaningOf(result, moment, { required: [] })).toBe("untested");
-    expect(meaningOf(result, moment, { hasFailed: () => true })).toBe("fails");
+    expect(meaningOf(withStandingFailure(result, [result.type]), moment)).toBe("fails");
   }
 });
 

@@ -21,7 +21,13 @@ import {
 import { baselineFor } from "../../halt/take-baseline.ts";
 import { maxListed } from "../../health/facts.ts";
 import { nameOfFault } from "../../health/faults.ts";
-import { type Baseline, isReverted, suspectReleasesIn } from "../../model/baseline.ts";
+import {
+  type Baseline,
+  type ChangedRelease,
+  findRelease,
+  isReverted,
+  suspectReleasesIn,
+} from "../../model/baseline.ts";
 import { conditionId, hostnamesIn } from "../../model/conditions.ts";
 import { allowedIn, type Context, type ReadContext } from "../../model/context.ts";
 import { type NodeRef, nameOf } from "../../model/declared.ts";
@@ -216,15 +222,16 @@ export async function explainStop(
   if (isAtStorage && isRepair)
     return { explained: (await orUnknown(explainCopies(context, peers, baseline, stop))) ?? stop };
 
-  // A release that was edited during a halt may only fail because of what has halted the nodes.
-  const followsHalt = baseline.releases?.find(({ name }) => name === stop.about)?.followsHalt;
-  const forRelease = followsHalt ? goBack : [];
+  const forRelease = mayFailForNodes(findRelease(baseline, stop.about)) ? goBack : [];
   const remedies = damage.length > 0 ? remediesAgainst(damage, goBack) : forRelease;
   return {
     explained: withRemedies(stop, isReverted(baseline) ? [] : remedies),
     damaged: damage.flatMap(({ hostnames }) => hostnames),
   };
 }
+
+/** Whether the nodes' changes may be why a release fails: it follows their halt, or their config. */
+const mayFailForNodes = (release?: ChangedRelease) => release?.followsHalt || release?.isOfTalos;
 
 /** Builds the error of a halt, if a problem that has stalled the storage gate is a regression. */
 async function findStorageHalt(

@@ -60,7 +60,7 @@ const beforeDowngrade = { isAsBefore: true, repairedNext: [], downgradedNext: ["
 // biome-ignore format: a table
 test.each<[string, Partial<Baseline>, Partial<FailingRepair>, boolean]>([
   ["an undo that loses DNS, after a lost connection", undoAfterLoss, { faults: [DNS] }, true],
-  ["an undo that loses DNS, after a release", { ...undo, awaitsProbes: true }, { faults: [DNS] }, false],
+  ["an undo that loses DNS, after a release", { ...undo, open: [{ kind: "all probes" }] }, { faults: [DNS] }, false],
   ["the first undo, if it also loses its kubelet", undoAfterLoss, { faults: [DNS, kubelet] }, false],
   ["the first undo without a fault", undoAfterLoss, { faults: [] }, false],
   ["an edit that loses DNS, after a lost connection", { changes: edits, hasLostConnection: true }, { faults: [DNS] }, false],

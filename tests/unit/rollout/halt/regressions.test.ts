@@ -1,8 +1,10 @@
 /** Which faults and workloads halt a rollout, and what the first advice is. */
+
 import { describe, expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { isOverride } from "../../../../lib/config/overrides.ts";
 import { mayHaltAgain } from "../../../../lib/rollout/halt/halt.ts";
+import { afterFailures } from "../../../../lib/rollout/halt/open-tests.ts";
 import {
   type ClusterHealth,
   findDamage,
@@ -15,7 +17,7 @@ import {
   type Regression,
 } from "../../../../lib/rollout/halt/regressions.ts";
 import { baselineFor } from "../../../../lib/rollout/halt/take-baseline.ts";
-import { allowFaults, nameOfFault, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
+import { allowFaults, nameOfFault } from "../../../../lib/rollout/health/faults.ts";
 import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
 import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
 import {
@@ -443,8 +445,8 @@ describe("after the upgrade of w1, but not of w2", () => {
       ["w1", "after", reverted, [false, true, true, true]],
       ["w2", "after", reverted, [false, false, false, false]],
     ])("keeps the halt on %s, %s the revert, by its pod's Ready", (on, _, changes, expected) => {
-      const regressions = severitiesOf(regressionsOf({ pods: [up] }, { pods: [down] }));
-      const baseline = { ...baselineOf({ pods: [up] }), regressions, changes };
+      const regressions = regressionsOf({ pods: [up] }, { pods: [down] });
+      const baseline = afterFailures({ ...baselineOf({ pods: [up] }), changes }, regressions);
       const halts = (ready: Input) =>
         findRegressions(baseline, readingOf(updated({ pods: [{ on, ready }] }))).length > 0;
       expect(outcomesOf(halts)).toEqual(expected);

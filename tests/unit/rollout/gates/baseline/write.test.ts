@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../../lib/clients/kubernetes/client.ts";
 import { writeBaseline } from "../../../../../lib/rollout/gates/baseline/write.ts";
+import { afterFailures } from "../../../../../lib/rollout/halt/open-tests.ts";
 import { findRegressions } from "../../../../../lib/rollout/halt/regressions.ts";
 import { baselineFor } from "../../../../../lib/rollout/halt/take-baseline.ts";
 import { severitiesOf } from "../../../../../lib/rollout/health/faults.ts";
@@ -16,9 +17,8 @@ test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regr
       })),
     );
   const baseline = baselineFor(undefined, healthOf({ workloads: appsWith(up) }));
-  const regressions = severitiesOf(
-    findRegressions(baseline, healthOf({ workloads: appsWith(down) })),
-  );
+  const found = findRegressions(baseline, healthOf({ workloads: appsWith(down) }));
+  const regressions = severitiesOf(found);
   expect(Object.keys(regressions)).toHaveLength(5000);
 
   let size = 0;
@@ -26,8 +26,7 @@ test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regr
     size = JSON.stringify(options.body).length;
   };
   const worst = {
-    ...baseline,
-    regressions,
+    ...afterFailures(baseline, found),
     atRunStart: ["a", "b"].map((runId) => ({ runId, regressions })),
   };
   await writeBaseline({ request } as KubernetesClient, undefined, worst);

@@ -1,29 +1,20 @@
 /**
- * Waits until a change can be tested, and until it has been. halt/evidence.ts keeps track of the
- * tests, and halt/untested.ts has the rules.
+ * Waits until a change can be tested, and until it has been. halt/open-tests.ts lists the
+ * tests, and probes/untested.ts has the rules.
  */
 
 import { mayBePermanent } from "../../../config/overrides.ts";
 import {
-  afterNodesJoined,
-  afterProbesFailed,
-  afterProbesPassed,
-  awaitsNewNodes,
-  coreProbes,
-  hasWorkedAnywhere,
+  afterFailures,
+  afterPasses,
+  coreTests,
   listMissingTests,
   type MissingTest,
+  newNodesIn,
+  openTests,
   untestedValuesOn,
-  withKnownProbes,
-} from "../../halt/evidence.ts";
-import {
-  findObjections,
-  findObstacles,
-  listTestsBefore,
-  type NextChange,
-  type Objection,
-  type TestResult,
-} from "../../halt/untested.ts";
+} from "../../halt/open-tests.ts";
+import { hasWorkedAnywhere, withKnownProbes } from "../../halt/take-baseline.ts";
 import { describeFault } from "../../health/facts.ts";
 import {
   type Baseline,
@@ -36,16 +27,32 @@ import {
   releasesIn,
 } from "../../model/baseline.ts";
 import type { ConditionType, ProbeType } from "../../model/conditions.ts";
+import { type Condition, coreProbes } from "../../model/conditions.ts";
 import { allowedIn, type Context } from "../../model/context.ts";
 import { type NodeRef, nameOf } from "../../model/declared.ts";
 import { warn } from "../../model/events.ts";
-import { findNode } from "../../model/node-names.ts";
-import { applyTransition, imageIdOf } from "../../model/node-state.ts";
+import { imageIdOf } from "../../model/node-state.ts";
 import { retryIfAny, sleep, waitUpTo } from "../../model/wait.ts";
-import { listNodes, tryApi, withApi } from "../../observe/kubernetes.ts";
+import { tryApi, withApi } from "../../observe/kubernetes.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
-import { findWorkingProbes, recoverySecondsOf, runCoreProbes } from "../../probes/cluster.ts";
-import { passedIn } from "../../probes/core.ts";
+import { findWorkingProbes, probeNodes, recoverySecondsOf } from "../../probes/cluster.ts";
+import { typesOf } from "../../probes/required.ts";
+import {
+  obstacleOf,
+  type ProbeResult,
+  passedIn,
+  toCondition,
+  toQuotedFault,
+  unpassedIn,
+} from "../../probes/result.ts";
+import {
+  causeOf,
+  findObjections,
+  findObstacles,
+  listTestsBefore,
+  type NextChange,
+  type Objection,
+} from "../../probes/untested.ts";
 import { StopError } from "../../stop/error.ts";
 import { allowForRun } from "../../stop/override-remedies.ts";
 import { type Remedy, repair, undoReleases } from "../../stop/remedy.ts";
@@ -75,8 +82,8 @@ export function mayBeUntestable(baseline: Baseline): boolean {
   const missing = listMissingTests(baseline).filter(({ change }) => change);
   const isSettled = (type: ProbeType) =>
     hasWorkedAnywhere(baseline, type) ||
-    baseline.evidence?.passed[type] !== undefined ||
-    // The gate has let an earlier change through, and `awaitEvidence` tests that change.
+    baseline.testedValues?.[type] !== undefined ||
+    // The gate has let an earlier change through, and `awaitMissingTests` tests that change.
     missing.some((each) => each.type === type);
   return !coreProbes.every(isSettled);
 }
@@ -98,7 +105,7 @@ export async function awaitTestable(
   const objections = await retryObjections(context, recoverySecondsOf(context), async () => {
     const { results, ...found } = await findWorkingProbes(context, peers, known.probes);
     known = found;
-    return findObstacles(results, change, allowedIn(context));
+    return findObstacles({ results, allow: allowedIn(context) }, change);
   });
   if (objections.length === 0) return known;
   const precedesEdits = change.kind === "upgrade" || change.kind === "kubernetes";
@@ -113,20 +120,22 @@ export async function awaitTestable(
  * @param peers - The declared nodes that are not paused.
  * @throws {StopError} If such a test has neither passed nor been waived in time.
  */
-export async function awaitEvidence(
+export async function awaitMissingTests(
   context: Context,
   peers: readonly NodeRef[],
   stored: Baseline,
   next?: RolloutChange,
 ): Promise<void> {
   let baseline = stored;
-  let results: TestResult[] = [];
+  let results: ProbeResult[] = [];
   const listMissing = () => (next ? listTestsBefore(baseline, next) : listMissingTests(baseline));
   const test = async (hostnames: readonly (string | undefined)[]) => {
-    const nodes = peers.filter(({ hostname }) => hostnames.includes(hostname));
-    const found = await runCoreProbes(context, nodes, peers, baseline);
-    for (const node of nodes) {
-      const types = passedIn(found.filter(({ hostname }) => hostname === node.hostname));
+    const isDue = ({ hostname }: NodeRef) => hostnames.includes(hostname);
+    const found = await probeNodes(context, peers, baseline, (node) =>
+      isDue(node) ? coreProbes : [],
+    );
+    for (const node of peers.filter(isDue)) {
+      const types = typesOf(passedIn(found).filter(({ hostname }) => hostname === node.hostname));
       const isUnderWay = next?.hostnames.includes(node.hostname);
       baseline = await recordPassed(context, node, baseline, types, { isUnderWay });
     }
@@ -150,53 +159,27 @@ export async function awaitEvidence(
     },
   );
   if (objections.length > 0) throw await untestedError(context, peers, baseline, objections);
-  if (next) return;
-  warnOfWaived(context, listMissing(), results);
-  const subjects = listMissing().flatMap(({ hostname }) => hostname ?? []);
-  const paused = subjects.filter((name) => !peers.some(({ hostname }) => hostname === name));
-  await markUntested(context, paused, true);
-}
-
-/** Sets or clears the mark in these nodes' records by which a missing test outlives the baseline. */
-export async function markUntested(
-  context: Context,
-  hostnames: readonly string[],
-  isUntested: boolean,
-): Promise<void> {
-  if (hostnames.length === 0) return;
-  await withApi(context, async (api) => {
-    const kubeNodes = await listNodes(api);
-    for (const hostname of new Set(hostnames)) {
-      const kubeNode = findNode(kubeNodes, { hostname });
-      if (kubeNode)
-        await applyTransition(api, kubeNode, () => ({ untested: isUntested ? "true" : null }));
-    }
-  });
+  if (!next) warnOfWaived(context, listMissing(), results);
 }
 
 /** A new cluster may still be pulling the images of its DNS servers. */
 function secondsFor(context: Context, peers: readonly NodeRef[], baseline: Baseline): number {
-  const isNewCluster = awaitsNewNodes(baseline) && peers.every(isNewIn(baseline));
+  const isNewCluster = peers.every(({ hostname }) => newNodesIn(baseline).includes(hostname));
   return isNewCluster ? context.cluster.nodeTimeoutSeconds : recoverySecondsOf(context);
 }
-
-const isNewIn =
-  ({ evidence }: Baseline) =>
-  ({ hostname }: NodeRef) =>
-    evidence?.newNodes[hostname] !== undefined;
 
 /** Selects the nodes that may supply a missing test, or show that a probe works elsewhere. */
 function selectWitnesses(
   peers: readonly NodeRef[],
   missing: readonly MissingTest[],
-  results: readonly TestResult[],
+  results: readonly ProbeResult[],
   next: RolloutChange | undefined,
 ): readonly string[] {
   const all = peers.map(({ hostname }) => hostname);
   if (missing.length === 0) return [];
   if (missing.some(({ hostname }) => !hostname)) return all;
   if (next) return next.hostnames;
-  return results.some(({ state }) => state === "failed") ? all : [];
+  return unpassedIn(results).some((result) => !obstacleOf(result)) ? all : [];
 }
 
 /**
@@ -222,7 +205,11 @@ export async function recordPassed(
   if (types.length + required.length === 0) return known;
   const values = isUnderWay ? [] : await readUntestedValues(context, node, known);
   const record = (baseline: Baseline) => {
-    const passed = afterProbesPassed(baseline, hostname, types, values);
+    const passed = afterPasses(
+      baseline,
+      types.map((type) => ({ hostname, type })),
+      values,
+    );
     const isNews = baseline.probes && required.length > 0;
     return isNews ? withKnownProbes(passed, { probes: { [hostname]: required } }) : passed;
   };
@@ -244,15 +231,13 @@ async function readUntestedValues(context: Context, node: NodeRef, baseline: Bas
   return [...values, ...images.filter((image) => image === running)];
 }
 
-/** Stores that these probes have failed on a node. If that fails, they still lack their test. */
-export async function recordFailed(
+/** Stores failures. If that does not work, their tests are still open. */
+export async function recordFailures(
   context: Context,
-  failures: readonly { readonly hostname: string; readonly type: ConditionType }[],
+  faults: readonly Condition[],
 ): Promise<void> {
-  if (failures.length === 0) return;
-  const record = (stored: Baseline) =>
-    failures.reduce((all, { hostname, type }) => afterProbesFailed(all, hostname, [type]), stored);
-  await tryApi(context, (api) => updateBaseline(api, record));
+  if (faults.length === 0) return;
+  await tryApi(context, (api) => updateBaseline(api, (stored) => afterFailures(stored, faults)));
 }
 
 /** Stores that these new nodes have to be tested, so that no later run forgets them. */
@@ -264,7 +249,7 @@ export async function recordNewNodes(
   await withApi(context, async (api) => {
     const stored = await readBaseline(api);
     const baseline = stored ?? emptyBaseline(context.clusterClock.now());
-    await writeBaseline(api, stored, afterNodesJoined(baseline, hostnames));
+    await writeBaseline(api, stored, openTests(baseline, ...hostnames.flatMap(coreTests)));
   });
 }
 
@@ -274,8 +259,11 @@ async function untestedError(
   baseline: Baseline,
   objections: readonly Objection[],
 ): Promise<StopError> {
-  const failures = objections.filter(({ state }) => state === "failed");
-  await recordFailed(context, failures);
+  const failures = objections.filter(({ cause }) => !obstacleOf(cause));
+  await recordFailures(
+    context,
+    failures.map(({ result }) => toCondition(result)),
+  );
   const { goBack } = await readRolloutSoFar(context, peers, baseline);
   const undo = hasChangedRelease(baseline)
     ? [undoReleases(releasesIn(baseline), context.overrides.allow)]
@@ -285,7 +273,7 @@ async function untestedError(
 }
 
 const factsOf = (objections: readonly Objection[]): string[] => [
-  ...new Set(objections.map(({ fault }) => describeFault(fault))),
+  ...new Set(objections.map(({ cause }) => describeFault(toQuotedFault(cause)))),
 ];
 
 const cures: Record<Obstacle | "failed", string> = {
@@ -306,7 +294,7 @@ function remediesFor(
   objections: readonly Objection[],
   others: readonly Remedy[] = [],
 ): Remedy[] {
-  const causes = objections.map((each) => (each.state === "blocked" ? each.obstacle : "failed"));
+  const causes = objections.map(({ cause }) => obstacleOf(cause) ?? "failed");
   const names = [...new Set(objections.map(({ override }) => override))];
   // A failure that only some nodes have is no lasting fact about the cluster.
   const isLasting = names.every((name) => name.startsWith("untested/") && mayBePermanent(name));
@@ -320,17 +308,17 @@ function remediesFor(
 function warnOfWaived(
   context: Context,
   missing: readonly MissingTest[],
-  results: readonly TestResult[],
+  results: readonly ProbeResult[],
 ): void {
-  const isMissing = (result: TestResult) =>
+  const isMissing = (result: ProbeResult) =>
     missing.some(
       ({ type, hostname = result.hostname }) =>
         type === result.type && hostname === result.hostname,
     );
-  const waived = results.flatMap((each) =>
-    each.state !== "passed" && isMissing(each) ? each : [],
-  );
+  const waived = unpassedIn(results)
+    .filter(isMissing)
+    .map((each) => causeOf({ results, allow: [] }, each));
   for (const [about, own] of Map.groupBy(waived, ({ hostname }) => hostname))
-    for (const message of new Set(own.map(({ fault }) => fault.message)))
+    for (const message of new Set(own.map((each) => toQuotedFault(each).message)))
       warn(context, { about, text: `not verified, which an override allows: ${message}` });
 }

@@ -1,23 +1,17 @@
 /** What each result of a core probe means for a change. */
 
 import { expect, test } from "vitest";
-import {
-  findObjections,
-  findObstacles,
-  type TestResult,
-} from "../../../../lib/rollout/halt/untested.ts";
 import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
-import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
+import { failed, type ProbeResult, passed } from "../../../../lib/rollout/probes/result.ts";
+import { findObjections, findObstacles } from "../../../../lib/rollout/probes/untested.ts";
 
 type Input = "passed" | "failed" | "full" | "absent";
 const type = "NamesResolve";
 
-function resultsOf(hostname: string, input: Input): TestResult[] {
-  const subject = nodeSubject({ hostname }, "cluster-dns");
-  const fault = condition(subject, type, { reason: "Failed", message: "" });
-  if (input === "absent") return [];
-  if (input === "full") return [{ hostname, type, state: "blocked", obstacle: "no-room", fault }];
-  return [{ hostname, type, state: input, fault }];
+function resultsOf(hostname: string, input: Input): ProbeResult[] {
+  const full = { kind: "no-room", resource: "pods", message: "" } as const;
+  const outcomes = { passed, failed: failed("Failed", ""), full };
+  return input === "absent" ? [] : [{ ...outcomes[input], hostname, type }];
 }
 
 const overridesOf = (objections: readonly { override: string }[]) =>
@@ -33,7 +27,7 @@ test.each<[Input, Input, string]>([
   ["full",   "failed", "untested/cluster-dns"],
 ])("before the first change, its node is %s and another %s: needs '%s'", (own, other, expected) => {
   const results = [...resultsOf("w1", own), ...resultsOf("w2", other)];
-  expect(overridesOf(findObstacles(results, { hostnames: ["w1"] }, []))).toBe(expected);
+  expect(overridesOf(findObstacles({ results, allow: [] }, { hostnames: ["w1"] }))).toBe(expected);
 });
 
 // biome-ignore format: a table
