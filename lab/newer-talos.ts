@@ -36,6 +36,6 @@ export function describeNewerTalos(cluster: Cluster, { script }: Tool): string[]
   return [
     ...notes,
     `Using talosctl ${script.runs.version} and its config contract, because talosctl ` +
-      `${simulatedTalos} cannot be downloaded. It cannot upgrade Kubernetes on Talos ${simulatedTalos}`,
+      `${simulatedTalos} cannot be downloaded`,
   ];
 }

@@ -38,6 +38,14 @@ type Options struct {
 	IsEtcdTooOld func() bool
 	// ConfigVersion returns the value of a static pod's talos.dev/config-version annotation.
 	ConfigVersion func(staticPod string) string
+
+	// ReportsMembership runs etcd as Talos 1.15 does. The fields below apply only then, and are
+	// optional.
+	ReportsMembership bool
+	// MembershipChanged is called after each change of [ControlPlane.Membership].
+	MembershipChanged func()
+	// PullImage pulls etcd's image.
+	PullImage func(ctx context.Context, image string) error
 }
 
 // ControlPlane supervises etcd and the static pods of one node.
@@ -45,6 +53,7 @@ type ControlPlane struct {
 	Options
 
 	etcd        *etcd
+	membership  *membership // nil up to Talos 1.14
 	components  []*component
 	stopEtcd    context.CancelFunc
 	etcdStopped chan struct{}
@@ -77,6 +86,10 @@ func New(options Options) (*ControlPlane, error) {
 		return nil, fmt.Errorf("etcd of %s: %w", options.Hostname, err)
 	}
 
+	if options.ReportsMembership {
+		c.membership = newMembership(c.etcd)
+	}
+
 	c.components = newComponents(c)
 
 	return c, c.Update(options.Config)
@@ -94,7 +107,11 @@ func (c *ControlPlane) Run(ctx context.Context) {
 	go func() {
 		defer close(c.etcdStopped)
 
-		c.etcd.run(etcdContext)
+		if c.membership != nil {
+			c.membership.run(etcdContext)
+		} else {
+			c.etcd.run(etcdContext)
+		}
 	}()
 
 	var pods sync.WaitGroup
@@ -107,12 +124,21 @@ func (c *ControlPlane) Run(ctx context.Context) {
 	<-c.etcdStopped
 }
 
-// Update restarts the static pods that cfg changes. etcd uses cfg only at its next start.
-// If Talos cannot render the pods, the old ones keep running, and after a boot there are none.
+// Update restarts the static pods that cfg changes, and since Talos 1.15 also etcd. An older etcd uses
+// cfg only at its next start.
 func (c *ControlPlane) Update(cfg config.Config) error {
-	if CheckAuditPolicy(cfg) != nil {
-		c.config.Store(&cfg)
+	c.config.Store(&cfg)
 
+	if c.membership != nil {
+		if err := c.etcd.writeCertificates(cfg); err != nil {
+			return fmt.Errorf("etcd: %w", err)
+		}
+
+		c.membership.restartIfOutdated()
+	}
+
+	// If Talos cannot render the pods, the old ones keep running, and after a boot there are none.
+	if CheckAuditPolicy(cfg) != nil {
 		return nil
 	}
 
@@ -124,8 +150,6 @@ func (c *ControlPlane) Update(cfg config.Config) error {
 			return fmt.Errorf("%s: %w", component.name, err)
 		}
 	}
-
-	c.config.Store(&cfg)
 
 	for i, component := range c.components {
 		component.update(pods[i])
@@ -187,6 +211,14 @@ func (c *ControlPlane) Pause(paused bool) {
 // LeaveEtcd removes the node's etcd member and deletes its data, as a graceful reset does. It
 // returns [ErrLastMember] if there is no other member.
 func (c *ControlPlane) LeaveEtcd(ctx context.Context) error {
+	if c.membership != nil {
+		return c.membership.whileLeaving(func() error { return c.leaveAndWipe(ctx) })
+	}
+
+	return c.leaveAndWipe(ctx)
+}
+
+func (c *ControlPlane) leaveAndWipe(ctx context.Context) error {
 	if err := c.etcd.leave(ctx); err != nil {
 		return err
 	}
@@ -196,7 +228,7 @@ func (c *ControlPlane) LeaveEtcd(ctx context.Context) error {
 	c.mutex.Unlock()
 	<-c.etcdStopped
 
-	return os.RemoveAll(c.etcd.dataDir())
+	return c.etcd.wipe()
 }
 
 // ImageTag returns the tag of an image reference, such as "v1.37.3", or "" if it has none.
@@ -209,7 +241,8 @@ func ImageTag(image string) string {
 
 // Errors returned by Bootstrap and LeaveEtcd.
 var (
-	ErrNotReady      = errors.New("etcd is not waiting for a bootstrap yet")
+	ErrNotReady      = errors.New("etcd is not ready yet")
+	ErrLeft          = errors.New("etcd member left the cluster, the machine should be rebooted to join the cluster back")
 	ErrAlreadyExists = errors.New("etcd data directory is not empty")
 	ErrLastMember    = errors.New("the last etcd member cannot leave the cluster")
 )

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/siderolabs/talos/pkg/machinery/config/config"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -30,12 +31,16 @@ const (
 	imagePullDuration = time.Second
 )
 
+var errNoPeer = errors.New("waiting for a bootstrap, or for a member to join")
+
 // etcd is the node's etcd member. Without data, it joins its peers or waits for a bootstrap.
+// Since Talos 1.15, a [membership] makes that choice.
 type etcd struct {
 	program
 	*ControlPlane
 
-	dir string
+	dir        string
+	writtenCAs string
 	// startMutex serializes the choice between bootstrapping and joining, and guards the fields
 	// below.
 	startMutex sync.Mutex
@@ -53,21 +58,36 @@ func newEtcd(c *ControlPlane) (*etcd, error) {
 		workDir: filepath.Join(e.dir, "work"),
 		status:  Status{Name: "etcd", State: Preparing},
 		prepare: e.command,
-		check:   e.checkHealth,
+		check: func(ctx context.Context) error {
+			_, err := e.checkHealth(ctx)
+
+			return err
+		},
 	}
+
+	return e, e.writeCertificates(c.Config)
+}
+
+// writeCertificates writes etcd's files if cfg changes them. A running etcd uses a new certificate at
+// once, but reads its CAs only when it starts.
+func (e *etcd) writeCertificates(cfg config.Config) error {
+	trusted := string(EtcdCAs(cfg))
+	if trusted == e.writtenCAs {
+		return nil
+	}
+
+	e.writtenCAs = trusted
 
 	// Loopback connections come from 127.0.0.1, and etcd checks a peer's source address against its
 	// certificate.
-	ca := c.Config.Cluster().Etcd().CA()
 	server := certificateSpec{
-		ca:    ca,
-		user:  User{Name: c.Hostname},
-		names: []string{c.Hostname, c.Address.String(), "127.0.0.1", "localhost"},
+		ca:    cfg.Cluster().Etcd().CA(),
+		user:  User{Name: e.Hostname},
+		names: []string{e.Hostname, e.Address.String(), "127.0.0.1", "localhost"},
 	}
 
-	return e, writeFiles(
-		e.dir, map[string]string{"ca.crt": string(ca.Crt)},
-		map[string]certificateSpec{"server": server},
+	return writeFiles(
+		e.dir, map[string]string{"ca.crt": trusted}, map[string]certificateSpec{"server": server},
 	)
 }
 
@@ -80,6 +100,11 @@ func (e *etcd) peerURL() string {
 }
 
 func (e *etcd) dataDir() string { return filepath.Join(e.Dir, "etcd") }
+
+// wipe empties the data directory.
+func (e *etcd) wipe() error {
+	return errors.Join(os.RemoveAll(e.dataDir()), os.Mkdir(e.dataDir(), 0o700))
+}
 
 // hasData reports whether the data directory is in use. An unreadable one counts as in use.
 func (e *etcd) hasData() bool {
@@ -106,7 +131,7 @@ func (e *etcd) command(ctx context.Context) (command, error) {
 	args := e.defaultArguments()
 
 	if !e.hasData() && e.bootstrappedAt.IsZero() {
-		members, err := e.join(ctx)
+		members, _, err := e.join(ctx)
 		if err != nil {
 			return command{}, err
 		}
@@ -156,6 +181,12 @@ func (e *etcd) defaultArguments() arguments {
 // Bootstrap starts a new etcd cluster. If snapshot is a path, it restores that file and deletes it.
 // It returns [ErrAlreadyExists] if the member has data, and [ErrNotReady] if etcd is not waiting.
 func (c *ControlPlane) Bootstrap(ctx context.Context, snapshot string, skipHashCheck bool) error {
+	if c.membership != nil {
+		return c.membership.requestBootstrap(
+			BootstrapRequest{Snapshot: snapshot, SkipHashCheck: skipHashCheck},
+		)
+	}
+
 	e := c.etcd
 
 	e.startMutex.Lock()
@@ -172,7 +203,7 @@ func (c *ControlPlane) Bootstrap(ctx context.Context, snapshot string, skipHashC
 		return ErrNotReady
 	case snapshot != "":
 		if err := e.restore(ctx, snapshot, skipHashCheck); err != nil {
-			return err
+			return fmt.Errorf("error recovering from the snapshot: %w", err)
 		}
 	}
 
@@ -190,7 +221,7 @@ func (e *etcd) restore(ctx context.Context, snapshot string, skipHashCheck bool)
 		fmt.Sprintf("--skip-hash-check=%t", skipHashCheck),
 	).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("error recovering from the snapshot: %w: %s", err, output)
+		return fmt.Errorf("%w: %s", err, output)
 	}
 
 	return os.Remove(snapshot)
@@ -237,7 +268,7 @@ func (e *etcd) client(address netip.Addr) (*clientv3.Client, error) {
 func (e *etcd) tryPeers(
 	ctx context.Context, call func(context.Context, *clientv3.Client) error,
 ) error {
-	failure := errors.New("waiting for a bootstrap, or for a member to join")
+	failure := errNoPeer
 
 	for _, peer := range e.Peers() {
 		client, err := e.client(peer)
@@ -262,8 +293,9 @@ func (e *etcd) tryPeers(
 	return failure
 }
 
-// join adds the node to the cluster as a learner, and returns the members for --initial-cluster.
-func (e *etcd) join(ctx context.Context) (members []string, err error) {
+// join adds the node to the cluster as a learner. It returns the members for --initial-cluster, and
+// the learner's ID.
+func (e *etcd) join(ctx context.Context) (members []string, id uint64, err error) {
 	err = e.tryPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
 		if err := e.addLearner(ctx, client); err != nil {
 			return err
@@ -276,7 +308,7 @@ func (e *etcd) join(ctx context.Context) (members []string, err error) {
 
 		for _, member := range list.Members {
 			if e.isOwnLearner(member) {
-				member.Name = e.Hostname
+				member.Name, id = e.Hostname, member.ID
 			}
 
 			members = append(members, member.Name+"="+member.PeerURLs[0])
@@ -285,7 +317,7 @@ func (e *etcd) join(ctx context.Context) (members []string, err error) {
 		return nil
 	})
 
-	return members, err
+	return members, id, err
 }
 
 func (e *etcd) addLearner(ctx context.Context, client *clientv3.Client) error {
@@ -316,18 +348,18 @@ func (e *etcd) isOwnLearner(member *etcdserverpb.Member) bool {
 	return member.Name == "" && slices.Contains(member.PeerURLs, e.peerURL())
 }
 
-// checkHealth fails unless the member is part of a quorum. It also promotes a learner, and corrects
-// a stale peer URL.
-func (e *etcd) checkHealth(ctx context.Context) error {
+// checkHealth returns the member's ID if it is part of a quorum. It also promotes a learner, and
+// corrects a stale peer URL.
+func (e *etcd) checkHealth(ctx context.Context) (uint64, error) {
 	client, err := e.client(e.Address)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer client.Close()
 
 	status, err := client.Status(ctx, etcdClientURL(e.Address))
 	if err != nil {
-		return err
+		return 0, err
 	}
 
 	if status.IsLearner {
@@ -336,13 +368,13 @@ func (e *etcd) checkHealth(ctx context.Context) error {
 
 			return err
 		}); err != nil {
-			return fmt.Errorf("waiting for promotion: %w", err)
+			return 0, fmt.Errorf("waiting for promotion: %w", err)
 		}
 	}
 
 	list, err := client.MemberList(ctx) // a linearizable read, which needs a quorum
 	if err != nil {
-		return err
+		return 0, err
 	}
 
 	for _, member := range list.Members {
@@ -353,7 +385,7 @@ func (e *etcd) checkHealth(ctx context.Context) error {
 		}
 	}
 
-	return nil
+	return status.Header.GetMemberId(), nil
 }
 
 // leave asks the other members to remove this one.

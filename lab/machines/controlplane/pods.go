@@ -41,7 +41,7 @@ func (c *ControlPlane) renderAPIServer(cfg config.Config, dir string) (*rendered
 			"admission.yaml":      string(admission),
 			"encryption.yaml":     string(encryption),
 			"ca.crt":              string(acceptedCAs(cfg)),
-			"etcd-ca.crt":         string(etcdCA.Crt),
+			"etcd-ca.crt":         string(EtcdCAs(cfg)),
 			"service-account.pub": publicKeys(account),
 			"service-account.key": string(account.IssuingKey().Key),
 		},
@@ -254,14 +254,14 @@ func (c *ControlPlane) addClientSettings(
 	})
 
 	return map[string]string{
-			"ca.crt": string(acceptedCAs(cfg)),
-			"kubeconfig": fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: node,
+		"ca.crt": string(acceptedCAs(cfg)),
+		"kubeconfig": fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: node,
  clusters: [{name: node, cluster: {server: "%s", certificate-authority: ca.crt}}],
  users: [{name: node, user: {client-certificate: client.crt, client-key: client.key}}],
  contexts: [{name: node, context: {cluster: node, user: node}}]}`, apiServerURL(cfg, c.Address)),
-		}, map[string]certificateSpec{
-			"client": {ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: User{Name: user}},
-		}
+	}, map[string]certificateSpec{
+		"client": {ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: User{Name: user}},
+	}
 }
 
 func joinCIDRs(networks []netip.Prefix) string {

@@ -147,6 +147,13 @@ func (f *Factory) Submit(text string) (id string, err error) {
 		return "", err
 	}
 
+	official := schematic.Customization.SystemExtensions.Official
+	for i, name := range official {
+		if slices.Contains(official[:i], name) {
+			return "", fmt.Errorf("duplicate official extension %q", name)
+		}
+	}
+
 	canonical, err := yaml.Marshal(schematic)
 	if err != nil {
 		return "", err

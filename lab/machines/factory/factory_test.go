@@ -45,6 +45,7 @@ func TestSchematicIDsMatchImageFactory(t *testing.T) {
 	for _, text := range []string{
 		"[1]", "customization: [", "customisation: {}", "owner: me",
 		"customization: {meta: [{key: 256, value: a}]}",
+		"customization: {systemExtensions: {officialExtensions: [siderolabs/zfs, siderolabs/zfs]}}",
 	} {
 		_, err := f.Submit(text)
 		require.Error(t, err, text)

@@ -20,22 +20,40 @@ var firstVersions = map[string]string{
 }
 
 // servedTypes returns the resource types that this version of Talos has.
-func (t *runningTalos) servedTypes() []meta.ResourceWithRD {
-	return slices.DeleteFunc(slices.Clone(resourceTypes), func(r meta.ResourceWithRD) bool {
-		version, isRecent := firstVersions[r.ResourceDefinition().Type]
+func (t *runningTalos) servedTypes() (served []meta.ResourceDefinitionSpec) {
+	for _, r := range resourceTypes {
+		definition := r.ResourceDefinition()
+		if t.talosAtLeast("v1.15") && slices.Contains(redactableTypes, definition.Type) {
+			definition.Sensitivity = meta.Sensitive
+		}
 
-		return isRecent && !t.talosAtLeast(version)
-	})
+		if version, isRecent := firstVersions[definition.Type]; !isRecent || t.talosAtLeast(version) {
+			served = append(served, definition)
+		}
+	}
+
+	if t.talosAtLeast("v1.15") {
+		for _, kind := range etcdKinds {
+			served = append(served, kind.definition())
+		}
+	}
+
+	return served
 }
 
-// checkAccess refuses writes, and reads of an unknown resource type, with the errors of
-// internal/app/resources/access.go in Talos.
+// checkAccess refuses writes, reads of an unknown resource type, and reads of a sensitive one that
+// the client may not see, with the errors of internal/app/resources/access.go in Talos.
 func (t *runningTalos) checkAccess(ctx context.Context, access state.Access) error {
 	if !access.Verb.Readonly() {
 		return status.Error(codes.PermissionDenied, "write access is not allowed")
 	}
 
-	_, err := safe.StateGetByID[*meta.ResourceDefinition](
+	mode, err := t.redactionMode(ctx)
+	if err != nil {
+		return err
+	}
+
+	definition, err := safe.StateGetByID[*meta.ResourceDefinition](
 		ctx, t.state, strings.ToLower(access.ResourceType),
 	)
 	if state.IsNotFoundError(err) {
@@ -44,5 +62,20 @@ func (t *runningTalos) checkAccess(ctx context.Context, access state.Access) err
 		)
 	}
 
-	return err
+	if err != nil {
+		return err
+	}
+
+	switch spec := definition.TypedSpec(); {
+	case spec.Sensitivity != meta.Sensitive, mode != "" && slices.Contains(redactableTypes, spec.Type):
+		return nil
+	case mode == redactEnforce:
+		return status.Errorf(
+			codes.PermissionDenied, "resource type %q is sensitive and cannot be redacted", spec.Type,
+		)
+	case !isAdmin(ctx):
+		return errNotAuthorized
+	default:
+		return nil
+	}
 }

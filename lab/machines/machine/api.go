@@ -48,7 +48,7 @@ type server struct {
 // serveLocally serves the API on an in-memory connection, in the role of Talos's machined. Calls
 // from the network and from other nodes are proxied to it.
 func (t *runningTalos) serveLocally() error {
-	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize)}
+	options := append(t.redactionOptions(), grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize))
 	if t.isNewer() {
 		options = append(options, grpc.UnknownServiceHandler(t.refuseUnknownCall))
 	}
@@ -224,12 +224,12 @@ func (t *runningTalos) route(
 
 	if t.config() == nil {
 		if since, ok := maintenanceCalls[method]; !ok || !t.talosAtLeast(since) {
-			return 0, nil, status.Error(codes.PermissionDenied, "not authorized")
+			return 0, nil, errNotAuthorized
 		}
 
 		md = nil // maintenance mode does not forward calls
 	} else if !isAuthorized(ctx, method) {
-		return 0, nil, status.Error(codes.PermissionDenied, "not authorized")
+		return 0, nil, errNotAuthorized
 	}
 
 	if targets := md.Get("nodes"); len(targets) > 0 {
@@ -271,6 +271,8 @@ func (t target) String() string { return t.address }
 func (t target) GetConnection(
 	ctx context.Context, _ string,
 ) (context.Context, *grpc.ClientConn, error) {
+	ctx = withClientMetadata(ctx)
+
 	if t.from.hasAddress(t.address) {
 		return ctx, t.from.localConn, nil
 	}

@@ -73,7 +73,7 @@ func (s *server) Bootstrap(
 	switch {
 	case errors.Is(err, controlplane.ErrAlreadyExists):
 		return nil, status.Error(codes.AlreadyExists, err.Error())
-	case errors.Is(err, controlplane.ErrNotReady):
+	case errors.Is(err, controlplane.ErrNotReady), errors.Is(err, controlplane.ErrLeft):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
 		return nil, err

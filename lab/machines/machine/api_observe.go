@@ -203,8 +203,12 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 	return sendChunks(file, stream)
 }
 
-// etcdCommandLine has the flags of the config with which the machine has booted.
+// etcdCommandLine has the flags with which etcd runs. Up to Talos 1.14, those are the boot's.
 func etcdCommandLine(controlPlane *controlplane.ControlPlane) []byte {
+	if membership, _ := controlPlane.Membership(); membership.Service != nil {
+		return []byte("etcd\x00" + strings.Join(membership.Service.Args, "\x00") + "\x00")
+	}
+
 	line := []byte("etcd\x00--data-dir=" + constants.EtcdDataPath + "\x00")
 
 	for name, values := range controlPlane.Config.Cluster().Etcd().ExtraArgs() {

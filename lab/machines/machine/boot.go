@@ -48,6 +48,7 @@ type runningTalos struct {
 	// configMutex is held while a config is applied or reverted. Lock it before t.servicesMutex.
 	configMutex sync.Mutex
 	revertTimer *time.Timer // reverts a config that was applied in try mode
+	installErr  error       // why the unattended installer has failed, if that is final in this boot
 	bootHalted  atomic.Bool // a boot task failed, so only the API runs
 
 	// servicesMutex is held while services are started, stopped or changed.
@@ -64,6 +65,10 @@ type runningTalos struct {
 	kubelet           *kubelet.Kubelet
 	servicesStartedAt time.Time
 	modules           map[string]bool // loaded kernel modules
+
+	// statusMutex is held while the resources of the services are updated, and guards etcdHealthyAt.
+	statusMutex   sync.Mutex
+	etcdHealthyAt time.Time
 
 	// installMutex is held while the installer runs.
 	installMutex sync.Mutex
@@ -177,6 +182,7 @@ func (t *runningTalos) run(ctx context.Context) error {
 
 	background.Go(func() { t.runStatusLoop(ctx) })
 	background.Go(func() { t.runManifestLoop(ctx) })
+	background.Go(func() { t.retryInstallLoop(ctx) })
 
 	defer func() {
 		t.configMutex.Lock()

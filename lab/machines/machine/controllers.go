@@ -85,3 +85,13 @@ func (t *runningTalos) renderPodConfigs(cfg config.Provider) {
 
 	t.logController("k8s.RenderConfigsStaticPodController", failures)
 }
+
+// buildEtcdArguments mimics the ServiceController of Talos 1.15, whose failure shows only in the log.
+func (t *runningTalos) buildEtcdArguments(cfg config.Provider) {
+	var failures []string
+	if err := controlplane.CheckEtcdArguments(cfg); err != nil {
+		failures = append(failures, err.Error())
+	}
+
+	t.logController("etcd.ServiceController", failures)
+}

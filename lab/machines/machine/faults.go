@@ -72,7 +72,7 @@ var Faults = []FaultInfo{
 	{faultSlowPull, "pulling an image that the node does not have takes 20 seconds"},
 	{faultRealisticTimes, "a pull takes 30 seconds, an upgrade's installer 25, and the firmware 60"},
 	{faultNoKubeletImage, "the registry has no kubelet image, so another version cannot start"},
-	{faultInstallerFails, "the next upgrade's installer fails (once)"},
+	{faultInstallerFails, "the installer of the next upgrade or unattended install fails (once)"},
 	{faultBusyVolume, "the shutdown after an upgrade fails, so Talos reverts the upgrade (once)"},
 	{faultLoseDisk, "after the next boot, a data disk is missing"},
 	{faultLoseDevice, "after the next boot, the Node has no " + kubelet.Device},

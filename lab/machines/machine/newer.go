@@ -1,12 +1,13 @@
 package machine
 
-// A Talos that is newer than the simulator's Talos library behaves like the library's version. It
-// keeps the parts of a config that the library does not know, and reports them as ignored. When it
+// A Talos that is newer than the simulator's Talos library has only the library's configs and calls.
+// It keeps the parts of a config that the library does not know, and reports them as ignored. When it
 // has to refuse a request that the real Talos may accept, its error says so.
 
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,7 @@ import (
 	"golang.org/x/mod/semver"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"phoebe.dev/lab/machines/factory"
@@ -31,12 +33,30 @@ import (
 
 func (t *runningTalos) isNewer() bool { return factory.IsNewerTalos(t.build.Version) }
 
+// clusterHeader has the value of talosctl's --cluster, which is meant for proxies.
+const clusterHeader = "context"
+
+// reportedVersion returns the version for a client. The lab's stand-in for a newer talosctl marks the
+// calls of upgrade-k8s, which refuses a Talos that its library does not know, and gets the library's.
+func (t *runningTalos) reportedVersion(ctx context.Context) string {
+	cluster := metadata.ValueFromIncomingContext(ctx, clusterHeader)
+	if t.isNewer() && slices.Contains(cluster, "lab-stand-in") {
+		return gendata.VersionTag
+	}
+
+	return t.build.Version
+}
+
 // partialConfig is a config of which the simulator understands only a part. Its Bytes are complete.
 type partialConfig struct {
 	config.Provider
 
 	ignored []string
+	etcdCAs [][]byte
 }
+
+// AcceptedEtcdCAs returns the acceptedCAs of EtcdCAConfig, for [controlplane.EtcdCAs].
+func (c partialConfig) AcceptedEtcdCAs() [][]byte { return c.etcdCAs }
 
 // ignoredIn names the parts of a config that have no effect, such as "MacVLANConfig".
 func ignoredIn(cfg config.Provider) []string {
@@ -81,7 +101,7 @@ func parseLeniently(data []byte) (config.Provider, error) {
 
 	slices.Sort(parts.ignored)
 
-	return partialConfig{cfg, slices.Compact(parts.ignored)}, nil
+	return partialConfig{cfg, slices.Compact(parts.ignored), parts.etcdCAs}, nil
 }
 
 // configParts collects a config's documents.
@@ -89,7 +109,8 @@ type configParts struct {
 	known   []documents.Document
 	ignored []string
 	// etcd holds Talos 1.15's etcd documents, in the form of the cluster.etcd that they replace.
-	etcd *v1alpha1.EtcdConfig
+	etcd    *v1alpha1.EtcdConfig
+	etcdCAs [][]byte
 }
 
 func (p *configParts) add(node *yaml.Node) error {
@@ -154,6 +175,7 @@ func loadDocument(text []byte) documents.Document {
 func (p *configParts) addEtcd(kind string, node *yaml.Node) error {
 	var fields struct {
 		IssuingCA *struct{ Cert, Key string } `yaml:"issuingCA"`
+		Accepted  []string                    `yaml:"acceptedCAs"`
 		Others    map[string]any              `yaml:",inline"`
 	}
 
@@ -168,6 +190,10 @@ func (p *configParts) addEtcd(kind string, node *yaml.Node) error {
 
 	if ca := fields.IssuingCA; ca != nil {
 		p.etcd.RootCA = &x509.PEMEncodedCertificateAndKey{Crt: []byte(ca.Cert), Key: []byte(ca.Key)}
+	}
+
+	for _, ca := range fields.Accepted {
+		p.etcdCAs = append(p.etcdCAs, []byte(ca))
 	}
 
 	read := strings.Fields("apiVersion kind image extraArgs advertisedSubnets listenSubnets")

@@ -36,7 +36,7 @@ inventedField: true
 apiVersion: v1alpha1
 kind: EtcdCAConfig
 issuingCA: {cert: %q, key: %q}
-acceptedCAs: []
+inventedField: []
 ---
 apiVersion: v1alpha1
 kind: EtcdMemberConfig
@@ -77,7 +77,7 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 	require.NoError(t, admin.Reboot(t.Context()))
 	awaitReboot(t, m, boots+1)
 	require.Equal(t, []string{
-		"EtcdCAConfig.acceptedCAs", "InventedConfig", "a field of NetworkDefaultActionConfig",
+		"EtcdCAConfig.inventedField", "InventedConfig", "a field of NetworkDefaultActionConfig",
 		"a field of the v1alpha1 document",
 	}, m.Snapshot().Ignored)
 	require.Equal(t, future("election-timeout"), activeConfig(t, admin))

@@ -50,17 +50,22 @@ var resourceTypes = []meta.ResourceWithRD{
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
-func newState(served []meta.ResourceWithRD) (state.State, error) {
+func newState(served []meta.ResourceDefinitionSpec) (state.State, error) {
 	st := state.WrapCore(namespaced.NewState(inmem.Build))
-	types := registry.NewResourceRegistry(st)
 	ctx := context.Background()
 
-	err := types.RegisterDefault(ctx)
-	for _, r := range served {
-		err = errors.Join(err, types.Register(ctx, r))
+	for _, spec := range served {
+		definition, err := meta.NewResourceDefinition(spec)
+		if err == nil {
+			err = st.Create(ctx, definition, state.WithCreateOwner(meta.Owner))
+		}
+
+		if err != nil {
+			return nil, err
+		}
 	}
 
-	return st, err
+	return st, registry.NewResourceRegistry(st).RegisterDefault(ctx)
 }
 
 // publish creates or updates Talos resources. An unchanged resource keeps its version, because
@@ -249,13 +254,17 @@ func (t *runningTalos) activateConfig(cfg config.Provider) (restartKubelet bool,
 		timeServerStatus(cfg),
 	}
 
-	if cfg.UnattendedInstallConfig() != nil {
+	if cfg.UnattendedInstallConfig() != nil && t.systemDiskPath != "" {
 		all = append(all, unattendedInstallStatus(runtime.UnattendedInstallPhaseInstalled))
 	}
 
 	if t.isControlPlane() {
 		all = append(all, controlPlaneResources(cfg)...)
 		t.renderPodConfigs(cfg)
+
+		if t.talosAtLeast("v1.15") {
+			t.buildEtcdArguments(cfg)
+		}
 
 		if err := t.publishManifests(cfg); err != nil {
 			return false, err

@@ -71,6 +71,16 @@ func (t *runningTalos) startControlPlane(cfg config.Provider) error {
 		Peers:            t.peers,
 		IsEtcdTooOld:     t.isEtcdTooOld,
 		ConfigVersion:    t.configVersion,
+
+		ReportsMembership: t.talosAtLeast("v1.15"),
+		MembershipChanged: func() {
+			if err := t.syncServices(); err != nil {
+				t.logLab("updating the status: %v", err)
+			}
+		},
+		PullImage: func(ctx context.Context, image string) error {
+			return t.pull(ctx, common.ContainerdNamespace_NS_SYSTEM, image)
+		},
 	})
 	if err != nil {
 		return fmt.Errorf("control plane: %w", err)

@@ -26,6 +26,9 @@ const readyEventPeriod = time.Second
 // criStartDuration is the simulated startup time of the container runtime.
 const criStartDuration = 300 * time.Millisecond
 
+// etcdGracePeriod is how long Talos 1.15 keeps the static pods while etcd is unhealthy.
+const etcdGracePeriod = 30 * time.Second
+
 // runStatusLoop updates the node's status resources and emits events until ctx is canceled.
 func (t *runningTalos) runStatusLoop(ctx context.Context) {
 	var lastEventAt time.Time
@@ -36,8 +39,8 @@ func (t *runningTalos) runStatusLoop(ctx context.Context) {
 
 		if t.config() != nil {
 			if err := errors.Join(
-				t.syncDiscovery(), t.syncAvailability(), t.publishServices(),
-				t.publishStaticPodStatuses(), t.publishCertificateDiagnostic(),
+				t.syncDiscovery(), t.syncServices(), t.publishStaticPodStatuses(),
+				t.publishCertificateDiagnostic(),
 			); err != nil {
 				t.logLab("updating the status: %v", err)
 			}
@@ -70,6 +73,40 @@ func (t *runningTalos) runStatusLoop(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// syncServices updates everything that follows from the state of the services.
+func (t *runningTalos) syncServices() error {
+	t.statusMutex.Lock()
+	defer t.statusMutex.Unlock()
+
+	// Read this first, so that etcd's new spec is never published beside its old process's health.
+	membership, isReported := t.membership()
+	err := errors.Join(t.syncAvailability(), t.publishServices())
+
+	if isReported {
+		controlPlane, _ := t.controlPlaneAndKubelet()
+		err = errors.Join(err, t.publishEtcd(membership, controlPlane.EtcdStatus().Healthy))
+	}
+
+	return err
+}
+
+// membership returns false on a worker, before the services start, and up to Talos 1.14.
+func (t *runningTalos) membership() (controlplane.Membership, bool) {
+	controlPlane, _ := t.controlPlaneAndKubelet()
+	if controlPlane == nil {
+		return controlplane.Membership{}, false
+	}
+
+	return controlPlane.Membership()
+}
+
+// isEtcdUnlisted reports whether a node with Talos 1.15 has yet to start the service etcd.
+func (t *runningTalos) isEtcdUnlisted() bool {
+	membership, isReported := t.membership()
+
+	return isReported && !membership.IsServiceListed
 }
 
 // publishCertificateDiagnostic maintains the diagnostic of a kubelet whose serving certificate is
@@ -123,8 +160,15 @@ func (t *runningTalos) isInMaintenanceOrStopping() bool {
 
 // services returns what `talosctl services` lists.
 func (t *runningTalos) services() []controlplane.Status {
+	controlPlane, kubelet := t.controlPlaneAndKubelet()
+
+	names := []string{"apid", "machined"}
+	if controlPlane != nil {
+		names = append(names, "trustd")
+	}
+
 	all := []controlplane.Status{}
-	for _, name := range []string{"apid", "machined"} {
+	for _, name := range names {
 		all = append(all, controlplane.Status{
 			Name:    name,
 			State:   controlplane.Running,
@@ -133,8 +177,7 @@ func (t *runningTalos) services() []controlplane.Status {
 		})
 	}
 
-	controlPlane, kubelet := t.controlPlaneAndKubelet()
-	if controlPlane != nil {
+	if controlPlane != nil && !t.isEtcdUnlisted() {
 		all = append(all, controlPlane.EtcdStatus())
 	}
 
@@ -235,6 +278,10 @@ func (t *runningTalos) unmetConditions() []runtime.UnmetCondition {
 
 	var services, pods []string
 
+	if t.isEtcdUnlisted() {
+		services = append(services, "etcd not running")
+	}
+
 	for _, s := range t.services() {
 		if strings.HasPrefix(s.Name, "ext-") && s.State == controlplane.Waiting {
 			continue // Talos's check sees only an extension that has started
@@ -256,8 +303,10 @@ func (t *runningTalos) unmetConditions() []runtime.UnmetCondition {
 	add("services", services...)
 	add("staticPods", pods...)
 
-	if node := t.kubernetesNode(); node == nil || !nodeIsReady(node) {
-		add("nodeReady", fmt.Sprintf("node %q is not ready", strings.ToLower(t.hostname())))
+	if node, name := t.kubernetesNode(), strings.ToLower(t.hostname()); node == nil {
+		add("nodeReady", fmt.Sprintf("node %q status is not available yet", name))
+	} else if !nodeIsReady(node) {
+		add("nodeReady", fmt.Sprintf("node %q is not ready", name))
 	}
 
 	return unmet
@@ -281,35 +330,39 @@ func nodeIsReady(node *corev1.Node) bool {
 // syncAvailability enters the running stage once all services are healthy, and records outages.
 // It also publishes the static pods, which Talos lists only while etcd is healthy.
 func (t *runningTalos) syncAvailability() error {
-	isUnhealthy := func(s controlplane.Status) bool {
-		return s.State != controlplane.Running || !s.Healthy
-	}
-
 	// Without a kubelet, such as during a stalled installation, not all services are listed yet.
-	_, kubelet := t.controlPlaneAndKubelet()
-	services := t.services()
-	hasBooted := kubelet != nil && !slices.ContainsFunc(services, isUnhealthy)
+	controlPlane, kubelet := t.controlPlaneAndKubelet()
+	membership, isReported := t.membership()
+	hasBooted := kubelet != nil && !slices.ContainsFunc(t.services(), func(s controlplane.Status) bool {
+		isAwaited := s.Name != "etcd" || !isReported // Talos 1.15 boots without waiting for etcd
+
+		return isAwaited && (s.State != controlplane.Running || !s.Healthy)
+	})
 
 	if t.isStage(runtime.MachineStageBooting) && hasBooted {
 		t.setStage(runtime.MachineStageRunning)
 	}
 
-	etcd := slices.IndexFunc(services, func(s controlplane.Status) bool { return s.Name == "etcd" })
+	etcd := controlplane.Status{State: controlplane.Running, Healthy: true} // a worker needs none
+	if controlPlane != nil {
+		etcd = controlPlane.EtcdStatus()
+	}
 
 	switch {
 	case t.isInMaintenanceOrStopping():
 		return nil
-	case t.hasFault(faultNetworkDown), etcd >= 0 && services[etcd].State != controlplane.Running:
+	case t.hasFault(faultNetworkDown), etcd.State != controlplane.Running:
 		t.setAvailable(false)
-	case t.isStage(runtime.MachineStageRunning) && (etcd < 0 || services[etcd].Healthy):
+	case t.isStage(runtime.MachineStageRunning) && etcd.Healthy:
 		t.setAvailable(true)
 	}
 
-	if etcd < 0 {
+	switch {
+	case controlPlane == nil:
 		return nil
-	}
-
-	if !services[etcd].Healthy {
+	case etcd.Healthy:
+		t.etcdHealthyAt = time.Now()
+	case membership.Service == nil || time.Since(t.etcdHealthyAt) > etcdGracePeriod:
 		return t.replaceResources(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), nil)
 	}
 

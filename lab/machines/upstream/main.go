@@ -1,8 +1,7 @@
 // Command upstream answers questions about Talos's Go code, for tests/e2e/talos-source.test.ts. It
 // reads a JSON list of strings, and prints a JSON list with one answer for each.
 //
-//	upstream fields      lists the YAML fields in the spec of each resource type
-//	upstream schematics  encodes each schematic as Image Factory does
+//	upstream fields  lists the YAML fields in the spec of each resource type
 package main
 
 import (
@@ -23,10 +22,7 @@ import (
 	_ "github.com/siderolabs/talos/pkg/machinery/resources/network"
 	_ "github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	_ "github.com/siderolabs/talos/pkg/machinery/resources/v1alpha1"
-	"go.yaml.in/yaml/v4"
 	corev1 "k8s.io/api/core/v1"
-
-	"phoebe.dev/lab/machines/factory"
 )
 
 // field describes a field of a spec. Type is the name of its type in JSON Schema.
@@ -105,19 +101,8 @@ func typeOf(goType reflect.Type) string {
 	return cmp.Or(types[goType.Kind()], "number")
 }
 
-func encodeSchematic(text string) (any, error) {
-	schematic, err := factory.Parse([]byte(text))
-	if err != nil {
-		return nil, err
-	}
-
-	encoded, err := yaml.Marshal(schematic)
-
-	return string(encoded), err
-}
-
 func main() {
-	commands := map[string]func(string) (any, error){"fields": fieldsOf, "schematics": encodeSchematic}
+	commands := map[string]func(string) (any, error){"fields": fieldsOf}
 
 	var questions []string
 	if err := json.NewDecoder(os.Stdin).Decode(&questions); err != nil {
