@@ -1,6 +1,7 @@
 /** What can go wrong while Talos is installed on a machine. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
+import { truncateToMinor } from "../../lib/util/versions.ts";
 import { nextTalos, publishNextTalosctl } from "../support/talosctl-release.ts";
 import { oneLine } from "./assertions.ts";
 import { Lab, nodes, step } from "./lab.ts";
@@ -16,6 +17,7 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
       nodes: [node],
       talosVersion: nextTalos,
       talosContract: "v1.14",
+      allow: [`check/unknown-talos/${truncateToMinor(nextTalos)}`],
     },
     { hardware: { "new-c1": "plain" } },
   );
@@ -48,11 +50,14 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
     return lab.up();
   });
 
-  await step("a Talos newer than the lab's own talosctl is installed, with a warning", async () => {
-    expect(text).toContain(`talosVersion: ${nextTalos} `);
-    expect(await lab.machine("new-c1")).toMatchObject({
-      talosVersion: nextTalos,
-      configured: true,
-    });
-  });
+  await step(
+    "a Talos newer than the lab's own talosctl is installed, with an override",
+    async () => {
+      expect(text).toContain("unknown-talos");
+      expect(await lab.machine("new-c1")).toMatchObject({
+        talosVersion: nextTalos,
+        configured: true,
+      });
+    },
+  );
 });

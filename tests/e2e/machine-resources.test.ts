@@ -1,10 +1,11 @@
 /**
  * The user's program creates the machines and passes them to the cluster in `dependsOn`. phoebe
- * manages only the nodes, and the user installs the CNI.
+ * manages only the nodes, and the user installs the CNI. The cluster has the newest Talos.
  */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { workload } from "./fixtures.ts";
 import { Lab, type LabNode, nodes, root, step } from "./lab.ts";
+import { editEtcdFlags, newestTalos, useEcdsaTalosCa } from "./scenarios/newest-talos.ts";
 import { keepToPreview } from "./scenarios/prompt.ts";
 
 /** A Pulumi program in which powering on a lab machine stands in for creating a VM. */
@@ -30,7 +31,9 @@ test("a cluster waits for the machines that the same program creates", async () 
     allowSchedulingOnControlPlanes: true,
     nodes: allNodes.slice(0, 1),
     apps: [],
+    talosVersion: newestTalos,
   });
+  await useEcdsaTalosCa(lab);
   lab.write("index.ts", program(lab));
   vi.stubEnv("LAB_PROGRAM", lab.path("index.ts"));
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -63,6 +66,16 @@ test("a cluster waits for the machines that the same program creates", async () 
     });
     await lab.apply({ ...daemonSet, metadata: { name: "network", namespace: "kube-system" } });
     await expectStatuses({ "vm-c1": "Ready" });
+  });
+
+  await editEtcdFlags(lab, ["vm-c1"], (text) => lab.write("patches/controller/etcd.yaml", text));
+
+  await step("status works with os:reader", async () => {
+    const talosconfig = `${lab.folder}/reader`;
+    await lab.run("phoebe", "talosconfig", "--role=os:reader", "--out", talosconfig);
+    const kubeconfig = `--kubeconfig=${lab.folder}/kubeconfig.lab`;
+    const status = await lab.expectHealthy(`--talosconfig=${talosconfig}`, kubeconfig);
+    expect(status).toMatch(/run the declared versions.*Not compared.*machine configs/s);
   });
 
   await step("a refused edit is reported once, and deletes nothing", async () => {

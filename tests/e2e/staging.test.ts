@@ -7,6 +7,7 @@ import { toPulumiConfig } from "../../lib/config/settings.ts";
 import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";
+import { upgradeAndRestore } from "./scenarios/newest-talos.ts";
 
 const stackFile = (name: string, network: string, more: object = {}) =>
   stringify({
@@ -97,4 +98,8 @@ test("a shared patch reaches production only after staging has ended green with 
     const snapshot = await production.run("phoebe", "backup", await issue("os:etcd:backup"));
     expect(existsSync(join(project, snapshot))).toBe(true);
   });
+
+  await production.stop();
+  await staging.writeCredentials();
+  await upgradeAndRestore(staging, "staging-c1");
 });

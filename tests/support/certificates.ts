@@ -14,8 +14,9 @@ async function issue(
   subject: string,
   extension: x509.Extension,
   issuer?: Identity,
+  bits: 256 | 384 = 256,
 ): Promise<Identity> {
-  const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const signingAlgorithm = { name: "ECDSA", namedCurve: `P-${bits}`, hash: `SHA-${bits}` };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
   const certificate = await x509.X509CertificateGenerator.create(
     {
@@ -33,8 +34,8 @@ async function issue(
 }
 
 /** Creates a CA. Without an issuer, it is a root. */
-export const createCa = (subject: string, issuer?: Identity) =>
-  issue(subject, new x509.BasicConstraintsExtension(true), issuer);
+export const createCa = (subject: string, issuer?: Identity, bits?: 256 | 384) =>
+  issue(subject, new x509.BasicConstraintsExtension(true), issuer, bits);
 
 /** Returns an identity's certificate as PEM. */
 export const pemOf = ({ certificate }: Identity) => certificate.toString("pem");
