@@ -15,6 +15,7 @@ import (
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/cosi-project/runtime/pkg/resource/protobuf"
 	"github.com/siderolabs/talos/pkg/machinery/resources/k8s"
+	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -33,7 +34,7 @@ const (
 // sensitive, whereas 1.14 lets any role read some.
 var redactableTypes = []string{
 	k8s.APIServerConfigType, k8s.ControllerManagerConfigType, k8s.SchedulerConfigType,
-	k8s.KubeletSpecType, k8s.ManifestType, k8s.StaticPodType,
+	k8s.KubeletSpecType, k8s.ManifestType, k8s.StaticPodType, runtime.MetaKeyType,
 }
 
 // redactionMode returns what the client has asked for, or "". Older versions ignore the header.
@@ -145,7 +146,7 @@ func redactEncoded(encoded *cosi.Resource) error {
 	return err
 }
 
-// redact covers the fields that the lab fills in.
+// redact covers the fields that the lab fills in. Its keys of META hold no secrets.
 func redact(r resource.Resource) {
 	switch r := r.(type) {
 	case *k8s.APIServerConfig:

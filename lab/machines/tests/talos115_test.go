@@ -14,6 +14,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/config/generate/secrets"
 	"github.com/siderolabs/talos/pkg/machinery/resources/config"
 	"github.com/siderolabs/talos/pkg/machinery/resources/k8s"
+	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"github.com/siderolabs/talos/pkg/machinery/role"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
@@ -312,6 +313,7 @@ func TestTalos114KeepsEtcdUntilItsUpgrade(t *testing.T) {
 	for _, read := range []struct{ talosconfig, mode, kind, outcome string }{
 		{"reader", "", k8s.StaticPodType, "not authorized"},
 		{"reader", "", k8s.ManifestType, "not authorized"},
+		{"reader", "", runtime.MetaKeyType, "not authorized"},
 		{"reader", "accept", k8s.StaticPodType, "--etcd-servers=REDACTED"},
 		{"reader", "accept", config.MachineConfigType, "not authorized"},
 		{"reader", "other", k8s.StaticPodType, "InvalidArgument"},
