@@ -4,7 +4,7 @@ import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hostnamesOf, type NodeRef, nameOf } from "../model/declared.ts";
-import { findNode } from "../model/node-names.ts";
+import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import { findMissingQuorum } from "../observe/etcd-rules.ts";
 import { listNodes, tryApi } from "../observe/kubernetes.ts";
 import { findMachine } from "../observe/observe.ts";
@@ -126,6 +126,18 @@ export async function withAbsentNodes(
     facts: [...facts, ...news.map(describeAbsence)],
     remedies: [...remedies, ...(absenceStopOf(news).remedies ?? []), ...lockOuts],
   };
+}
+
+/** Returns the advice to remove those of these Nodes that the stack file no longer declares. */
+export function adviseOnUndeclared(
+  { declaredNodes }: ReadContext,
+  names: readonly string[],
+): Remedy[] {
+  if (!declaredNodes) return [];
+  const hostnames = [...new Set(names.map((name) => hostnameOfNode(declaredNodes, name)))].filter(
+    (hostname) => !isAmong(declaredNodes, { hostname }),
+  );
+  return hostnames.length > 0 ? [{ action: "remove-node", because: "undeclared", hostnames }] : [];
 }
 
 const isAmong = (nodes: readonly StopNode[], { hostname }: StopNode) =>

@@ -89,6 +89,8 @@ export const allowedIn = ({ cluster, overrides }: Pick<ReadContext, "cluster" | 
 export interface ReadContext {
   readonly cluster: ClusterSettings;
   readonly overrides: Overrides;
+  /** All nodes of the stack file. Only a step with an approval knows them. */
+  readonly declaredNodes?: readonly NodeRef[];
   readonly talos: TalosQueries;
   /** Returns a client for the API server of the control plane node at this address. */
   kubernetes(address: string): KubernetesClient;

@@ -49,7 +49,7 @@ import {
 import { StopError } from "../../stop/error.ts";
 import type { Remedy } from "../../stop/remedy.ts";
 import { type NodeChanged, type Stop, withRemedies } from "../../stop/stop.ts";
-import { withAbsentNodes } from "../absent-nodes.ts";
+import { adviseOnUndeclared, withAbsentNodes } from "../absent-nodes.ts";
 import { readFailedCopies, uncordonRemedies } from "../storage.ts";
 
 /** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
@@ -139,6 +139,10 @@ export async function haltError(
   const advised = withRemedies(stop, [
     // An unverified node is cordoned on purpose.
     ...(needsRoom && unverified.length === 0 ? uncordonRemedies(kubeNodes) : []),
+    ...adviseOnUndeclared(
+      context,
+      stalled.flatMap((each) => (each.subject.kind === "storage" && each.hostnames) || []),
+    ),
     ...adviseOnHalt(context, baseline, stalled, hasGoneBack ? "already undone" : goBack),
   ]);
   return new StopError(await withAbsentNodes(context, affected, advised));

@@ -18,7 +18,7 @@ import { anyApiServer, tryApi } from "../../observe/kubernetes.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
 import { StopError } from "../../stop/error.ts";
 import { type Stop, withRemedies } from "../../stop/stop.ts";
-import { withAbsentNodes } from "../absent-nodes.ts";
+import { adviseOnUndeclared, withAbsentNodes } from "../absent-nodes.ts";
 import { withEtcdDiagnosis } from "../etcd.ts";
 import { explainStop, type RolloutScope, readRolloutSoFar } from "./explain-stop.ts";
 import { updateBaseline } from "./write.ts";
@@ -123,9 +123,9 @@ async function withDiagnosis(
     diagnose(),
     describeUnfinishedBoots(context, nodes),
   ]);
-  return boots.length > 0
-    ? { ...diagnosed, facts: [...(diagnosed.facts ?? []), ...boots] }
-    : diagnosed;
+  const removal = adviseOnUndeclared(context, hostnamesOf(stop.nodes ?? []));
+  const advised = removal.length > 0 ? withRemedies(diagnosed, removal) : diagnosed;
+  return boots.length > 0 ? { ...advised, facts: [...(advised.facts ?? []), ...boots] } : advised;
 }
 
 /** Returns an error handler that adds the diagnosis to a stop, for work that cannot halt. */

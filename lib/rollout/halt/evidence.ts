@@ -1,1 +1,0 @@
-export { awaitsTests } from "./open-tests.ts";
