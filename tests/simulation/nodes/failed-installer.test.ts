@@ -1,7 +1,7 @@
 /** An installer that has started and failed, which Talos 1.14.8 runs again only after a reboot. */
 import { expect, test } from "vitest";
 import { Simulation } from "../simulation.ts";
-import { converge, expectFailed, previewText } from "../support/helpers.ts";
+import { converge, expectFailed } from "../support/helpers.ts";
 
 async function failOnNewWorker(talosVersion: string) {
   const sim = await Simulation.running({ controlPlane: 1, stack: { talosVersion } });
@@ -17,7 +17,8 @@ test("the run stops at once, and the printed steps install the machine", async (
   expect(run.seconds).toBeLessThan(sim.stack.nodeTimeoutSeconds);
 
   fix();
-  expect(await previewText(sim)).toContain("only runs again after a reboot");
+  const { blocked } = (await sim.preview()).prevented;
+  expect(blocked.map(({ check }) => check)).toEqual(["failed-installer"]);
   expect((await sim.up()).changes).toEqual([]);
 
   sim.powerCycle("w1");
