@@ -12,6 +12,10 @@ export const clusterObjects: Record<string, Record<string, string>> = {
       "In the namespace of a release with `lifecycle: crds`: the list of its CRDs",
     phoebe: "The Lease that keeps two runs from changing nodes or Helm releases at once",
   },
+  "Keys of Talos's META partition": {
+    "0x0e":
+      "On control plane nodes, unless you use it: the workers' boot IDs before the last restore",
+  },
   Labels: {
     "phoebe.node-restriction.kubernetes.io/*":
       "Mark the cordon, taints and restricted labels that phoebe has set on a Node. It removes " +

@@ -9,7 +9,7 @@ import { finishedFormat } from "../../lib/operations/team/follows.ts";
 import { leaseFormat } from "../../lib/rollout/gates/lease.ts";
 import { baselineFormat } from "../../lib/rollout/model/baseline.ts";
 import { recordFormat } from "../../lib/rollout/model/node-record.ts";
-import { restoreFormat } from "../../lib/rollout/model/restore-record.ts";
+import { restoreFormat, restoreMarkFormat } from "../../lib/rollout/model/restore-record.ts";
 import {
   requestFormat,
   resultFormat,
@@ -25,6 +25,7 @@ export const formats = {
   record: recordFormat,
   lease: leaseFormat,
   restore: restoreFormat,
+  restoreMark: restoreMarkFormat,
   request: requestFormat,
   settings: settingsFormat,
   result: resultFormat,

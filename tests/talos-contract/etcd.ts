@@ -58,6 +58,13 @@ export const etcd: Clauses = {
     await eventually(() => talos.disarmEtcdAlarms(c1.address));
   },
 
+  async "a user's key of META can be written and read"({ talos, c1, c2, eventually }) {
+    const value = 'contract {"bootIds":{"w1":"0"}}';
+    await talos.writeMeta(c1.address, 0x0d, value);
+    await eventually(async () => expect(await talos.metaValue(c1.address, 0x0d)).toBe(value));
+    expect(await talos.metaValue(c2.address, 0x0d)).toBeUndefined();
+  },
+
   async "a member that is off stays listed, and fails direct and forwarded requests"(subject) {
     const { talos, c1, c2, c3 } = subject;
     await subject.power(c3, "off");

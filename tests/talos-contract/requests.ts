@@ -57,6 +57,8 @@ export function authenticatedRequests(
     etcdArguments: () => talos.etcdArguments(address),
     addressesByLink: () => talos.addressesByLink(address, "configured"),
     etcdMembership: () => talos.etcdMembership(address),
+    metaValue: () => talos.metaValue(address, 0x0d),
+    writeMeta: () => talos.writeMeta(address, 0x0d, "refused"),
     hasEtcdData: () => talos.hasEtcdData(address),
     etcdMembers: () => talos.etcdMembers(address),
     controllerFailures: () => talos.controllerFailures(address),

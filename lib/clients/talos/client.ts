@@ -159,6 +159,10 @@ export class Talos extends TalosReader implements TalosClient {
     });
   }
 
+  async writeMeta(address: string, key: number, value: string) {
+    await this.call(address, argv`meta write ${key} ${value}`);
+  }
+
   async disarmEtcdAlarms(address: string) {
     await this.call(address, argv`etcd alarm disarm`);
   }

@@ -372,6 +372,12 @@ export class TalosReader {
     return status && { phase: status.spec.phase, memberID: status.spec.memberID };
   }
 
+  async metaValue(address: string, key: number) {
+    // A resource's ID is its key in hexadecimal, such as 0x0e.
+    const keys = await this.api.get(address, "meta");
+    return keys.find(({ metadata }) => Number(metadata.id) === key)?.spec.value;
+  }
+
   async hasEtcdData(address: string) {
     return (await this.api.listFiles(address, "/var/lib/etcd")).length > 0;
   }

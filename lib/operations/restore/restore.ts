@@ -59,6 +59,7 @@ import {
   undeclaredAmong,
   warnOfFormerMember,
 } from "./lost-quorum.ts";
+import { markRestore } from "./mark.ts";
 import { findUnfinishedRestore, type RecordStore, renewRecord } from "./record.ts";
 import { assertAllMembersReplaced, hasQuorum, wipeTogether } from "./replace.ts";
 import {
@@ -486,6 +487,7 @@ async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   await assertAllDeclared(context, restore, members);
 
   const bootIds = await readBootIds(context, restore.nodes);
+  await markRestore(context, controlPlane, bootIds);
   const sentAt = context.clock.now();
   recordStore.write({ snapshotHash: snapshot.hash, bootIds, sentAt, updatedAt: sentAt });
   const reporting = reportingFor(context, controlPlane[0]);

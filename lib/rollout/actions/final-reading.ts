@@ -4,6 +4,7 @@
  */
 
 import { describeAction, describeFinding } from "../format/plan.ts";
+import { assertRestoreFinished } from "../gates/unfinished-restore.ts";
 import { retryUnlessMet, unansweredBy } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
@@ -18,7 +19,7 @@ import { StopError } from "../stop/error.ts";
  * Checks that no node that is not paused needs a change. Only the nodes that the run has changed
  * have to answer, because a worker may be switched off on purpose.
  *
- * @throws {StopError} Says what each node needs.
+ * @throws {StopError} Says what each node needs. That may be the reboot that ends a restore.
  */
 export async function assertAsDeclared(
   context: Context,
@@ -44,6 +45,7 @@ export async function assertAsDeclared(
     allow: allowedIn(context),
     allowedForRun: context.overrides.allow,
   };
+  await assertRestoreFinished(context, nodes, inputs.observed);
 
   const differences = nodes.flatMap((node) => {
     const { tasks, findings } = planNode(node, inputs);

@@ -16,6 +16,7 @@ import { waysToUpdate } from "../validation/unchecked-storage.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonRemedies, withFailedCopies } from "./storage.ts";
 import { assertDriversChecked } from "./unchecked-storage.ts";
+import { assertRestoreFinished } from "./unfinished-restore.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -28,6 +29,9 @@ const maxFailedReads = 3;
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
+  // Without the API, a later step may be the one that repairs it. The run's last step checks again.
+  if (scope.staleWorkers && (await tryApi(context, listNodes)))
+    await assertRestoreFinished(context, scope.staleWorkers);
   const reboots = { nodes: scope.uncheckedReboots ?? [], remedies: waysToUpdate };
   await assertDriversChecked(context, reboots, { usesChecks: true }).catch((error) => {
     throw scope.needsRestore && error instanceof TimeoutError ? explainLostData(error) : error;

@@ -14,7 +14,8 @@ import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
 
 /**
- * Returns the changes to check. Undefined if no node reboots, none is missed, and etcd keeps quorum.
+ * Returns the changes to check. Undefined if no node reboots, none is missed, etcd keeps quorum,
+ * and no restore is unfinished.
  *
  * @param purpose - `preview` is for a preview, and includes the repairs. `step` is for the
  *   `preflight` step, which runs after the repairs and so leaves them out.
@@ -34,7 +35,8 @@ export function preflightScopeOf(
   const rebooted = hostnamesOf(actions.filter(reboots));
   const stopped = hostnamesOf(actions.filter(stopsEtcd));
   const losesQuorum = members.length === 2 && members.some((name) => stopped.includes(name));
-  if (rebooted.length === 0 && absent.length === 0 && !losesQuorum) return undefined;
+  const { staleWorkers = [] } = sources.observed;
+  if ([...rebooted, ...absent, ...staleWorkers].length === 0 && !losesQuorum) return undefined;
   const refsOf = (hostnames: readonly string[]) =>
     declared.nodes.filter(({ hostname }) => hostnames.includes(hostname)).map(refOf);
   const pausedRepairs = changes.paused
@@ -49,6 +51,7 @@ export function preflightScopeOf(
     ...(lacksDrivers(sources, changes) && {
       uncheckedReboots: refsOf(hostnamesOf(changes.actions.filter(reboots))),
     }),
+    ...(staleWorkers.length > 0 && { staleWorkers: refsOf(staleWorkers) }),
     ...(needsRestore && { needsRestore }),
     ...(losesQuorum && { twoMembers: etcd.source }),
     absent: refsOf(absent),

@@ -96,17 +96,6 @@ test("a worker that loses its disk during a restore can be paused, as the stop a
   await expectSuccess(sim, sim.restore());
 });
 
-test("a run reports an unfinished restore until its workers have rebooted", async () => {
-  const sim = await clusterWithoutQuorum();
-  sim.before("reboot w1", () => sim.kill());
-  expect((await sim.restore()).outcome).toBe("killed");
-  expect((await sim.up()).planText).toMatch(/a restore is unfinished.* w1\b.*#restore-a-cluster/);
-
-  sim.powerCycle("w1");
-  sim.wait(120);
-  expect((await sim.up()).planText).not.toMatch(/a restore is unfinished.* w1\b/);
-});
-
 describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });
@@ -508,7 +497,10 @@ test("resuming a restore does not end a halt that began since", async () => {
   await sim.restore();
   sim.wait(300);
   sim.stack.patch("breakPods");
+  // A run is refused while the worker that the restore has yet to reboot takes part.
+  sim.stack.node("w1").paused = true;
   expectFailed(await sim.up(), ["halted"]);
+  sim.stack.node("w1").paused = false;
   sim.wait(60);
   await expectSuccess(sim, sim.restore());
   expectStopped(await sim.up(), ["halted"]);

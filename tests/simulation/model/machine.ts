@@ -112,6 +112,8 @@ export class Machine {
   stage: Stage = "maintenance";
   boots = 0;
   bootedAt = 0;
+  /** The keys of the META partition. They are only lost with the whole disk. */
+  readonly meta = new Map<number, string>();
   /** The running Talos image. */
   image: Image;
   architecture: "amd64" | "arm64" = "amd64";
@@ -641,6 +643,7 @@ export class Machine {
       this.#destroy(["STATE", "EPHEMERAL"]);
       this.diskLostAt = this.#cluster.scheduler.now;
       this.installed = undefined;
+      this.meta.clear();
     }
     for (const label of ["STATE", "EPHEMERAL", "ETCD"]) this.volumes.wipe(label);
     this.persisted = undefined;

@@ -304,6 +304,10 @@ class FakeTalosQueries implements TalosQueries {
     });
   }
 
+  metaValue(address: string, key: number) {
+    return this.query("metaValue", address, ({ meta }) => meta.get(key));
+  }
+
   /** Whether etcd's data directory has content. It looks empty until its partition is mounted. */
   hasEtcdData(address: string) {
     return this.query("hasEtcdData", address, (machine) => {
@@ -583,6 +587,11 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
         if (machine.isBootstrapping) this.cluster.bootstrap(machine, snapshot?.path);
       });
     });
+  }
+
+  /** Like a pull, this changes nothing that runs, so it is not among a run's `changes`. */
+  writeMeta(address: string, key: number, value: string) {
+    return this.query("writeMeta", address, ({ meta }) => void meta.set(key, value));
   }
 
   disarmEtcdAlarms(address: string) {

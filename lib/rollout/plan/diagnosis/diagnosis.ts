@@ -8,10 +8,11 @@ import { oneLine } from "../../../util/lines.ts";
 import { truncate } from "../../../util/redact.ts";
 import { abbreviate } from "../../../util/strings.ts";
 import { maxListed } from "../../health/facts.ts";
+import { failing } from "../../model/conditions.ts";
 import { hostnamesOf } from "../../model/declared.ts";
 import { aboutNodes, type Finding, prevents, refusalIf, warning } from "../../model/finding.ts";
 import { findUndeclaredNodes, hostnameOfNode } from "../../model/node-names.ts";
-import type { Action } from "../../model/plan.ts";
+import { type Action, impactOf } from "../../model/plan.ts";
 import { hideQuotedValues } from "../../model/show-changes.ts";
 import { isMemberOf, memberName } from "../../observe/etcd.ts";
 import {
@@ -25,6 +26,7 @@ import { type RunningNode, runningNodes } from "../../observe/running.ts";
 import { exitedStates, membersIn } from "../../observe/symptoms.ts";
 import { bringBack, runbook } from "../../stop/catalog.ts";
 import { edit, repair } from "../../stop/remedy.ts";
+import { refuseUnfinishedRestore } from "../../validation/unfinished-restore.ts";
 import { planBootstrap, warnOfLostData } from "../bootstrap.ts";
 import type { PlanSources } from "../sources.ts";
 import {
@@ -35,8 +37,9 @@ import {
 } from "./etcd-faults.ts";
 
 /**
- * Returns the problems, the gravest first. Only an outage of etcd or of the Kubernetes API can be a
- * refusal, and only if neither waiting nor the run can end it. All other problems are warnings.
+ * Returns the problems, the gravest first. An outage of etcd or of the Kubernetes API is a refusal
+ * if neither waiting nor the run can end it, and so is an unfinished restore. All other problems
+ * are warnings.
  *
  * @param actions - What the run would do, which may be the repair.
  */
@@ -55,7 +58,7 @@ export function diagnose(sources: PlanSources, actions: readonly Action[]): Find
     ...broken.flatMap((each) => findVolumeProblems(each, sources)),
     ...(outage ? [outage] : []),
     ...(symptoms && !etcdOutage ? findStoppedMembers(symptoms, baselineIn(observed)) : []),
-    ...findUnfinishedRestore(observed),
+    ...findUnfinishedRestore(observed, actions),
     ...findUndeclared(sources),
     ...working.flatMap((each) => findVolumeProblems(each, sources)),
     ...running.flatMap((each) => findNodeProblems(each, sources)),
@@ -188,12 +191,24 @@ export function explainSilence({ nodes }: Observed): Finding {
   return warning(`${lead} (${abbreviate(seen, "; ")})`, ...bringBack(hostnamesOf(silent)));
 }
 
-/** Reports the workers whose kubelets miss every change, because etcd went back to a snapshot. */
-function findUnfinishedRestore({ api, staleWorkers = [] }: Observed): Finding[] {
+/**
+ * Refuses a run while a restore is unfinished. A run that repairs another node goes ahead, because
+ * the workers' reboots may wait for that node. Its `preflight` step then stops it.
+ */
+function findUnfinishedRestore(observed: Observed, actions: readonly Action[]): Finding[] {
+  const { api, nodes, staleWorkers = [] } = observed;
   // During an outage, a restore might start over instead of resuming. The outage has its own advice.
   if (api.state !== "ready" || staleWorkers.length === 0) return [];
-  const message = `a restore is unfinished, and has not rebooted ${abbreviate(staleWorkers)}. A worker starts no new pod until it has been rebooted`;
-  return [warning(message, repair(`To finish it, see ${runbook.lostCluster}.`))];
+  const finding = refuseUnfinishedRestore(staleWorkers);
+  const hasFault = (hostname: string) => {
+    const machine = nodes.get(hostname);
+    return machine?.state !== "configured" || failing(machine.details?.conditions ?? []).length > 0;
+  };
+  const repairsAnother = actions
+    .filter((each) => each.phase === "repair" && impactOf(each) !== "none")
+    .some(({ hostname }) => !staleWorkers.includes(hostname) && hasFault(hostname));
+  const message = `${finding.message}, so a run stops after its repairs`;
+  return [repairsAnother ? warning(message, ...finding.remedies) : finding];
 }
 
 /** Finds the etcd members and the Nodes that have no entry in the stack file. */

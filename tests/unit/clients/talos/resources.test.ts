@@ -30,9 +30,10 @@ const answersOf = (name: ResourceType) =>
 const names = Object.keys(resourceTypes) as ResourceType[];
 const unrecorded = names.filter((name) => answersOf(name).length === 0);
 
-// The recorded virtual machines have no PCI devices or processors.
+// The recorded virtual machines have no PCI devices or processors, and the first two types were
+// not recorded.
 test("only the types that the recordings lack are untested here", () => {
-  expect(unrecorded).toEqual(["pcidevices", "processors"]);
+  expect(unrecorded).toEqual(["etcdmembershipstatuses", "meta", "pcidevices", "processors"]);
 });
 
 test.each(names.filter((name) => !unrecorded.includes(name)))(

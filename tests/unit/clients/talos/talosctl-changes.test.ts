@@ -59,6 +59,7 @@ test.each<[string, () => Promise<unknown>, string]>([
     "bootstrap --recover-from=a.db --recover-skip-hash-check=true",
   ],
   ["a kubelet's restart", () => talos.restartKubelet(node), "service kubelet restart"],
+  ["writing to META", () => talos.writeMeta(node, 0x0e, "value"), "meta write 14 value"],
   ["disarming etcd's alarms", () => talos.disarmEtcdAlarms(node), "etcd alarm disarm"],
   ["a member's removal", () => talos.removeEtcdMember(node, "ab12"), "etcd remove-member ab12"],
   [
