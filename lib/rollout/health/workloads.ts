@@ -91,10 +91,14 @@ export interface Controller {
     readonly paused?: boolean;
     readonly updateStrategy?: {
       readonly type?: string;
-      readonly rollingUpdate?: { readonly partition?: number };
+      readonly rollingUpdate?: {
+        readonly partition?: number;
+        readonly maxUnavailable?: number | string;
+        readonly maxSurge?: number | string;
+      };
     };
     readonly template: {
-      readonly metadata?: { readonly annotations?: object };
+      readonly metadata?: { readonly annotations?: object; readonly labels?: object };
       readonly spec?: Readonly<Record<string, unknown>>;
     };
   };
@@ -102,7 +106,10 @@ export interface Controller {
     readonly observedGeneration?: number;
     readonly conditions?: readonly { type: string; message?: string }[];
     readonly desiredNumberScheduled?: number;
+    readonly updatedNumberScheduled?: number;
     readonly numberMisscheduled?: number;
+    /** The name of a StatefulSet's ControllerRevision that has its template. */
+    readonly updateRevision?: string;
   };
 }
 

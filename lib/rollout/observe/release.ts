@@ -1,5 +1,6 @@
 /** Reads the workloads of a Helm release. health/release.ts decides whether they are rolled out. */
 
+import { isDeepStrictEqual } from "node:util";
 import { decodeRevision, listRevisions } from "../../clients/helm/revisions.ts";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
@@ -14,23 +15,57 @@ import {
   releaseOf,
 } from "../health/workloads.ts";
 import type { ReadContext } from "../model/context.ts";
+import { controllerOf } from "../model/pods.ts";
 import { listItems, listNodes, withApi } from "./kubernetes.ts";
 
 /** One version of a workload's pod template: a ReplicaSet or a ControllerRevision. */
-interface TemplateRevision {
+export interface TemplateRevision {
   readonly metadata: Pick<Pod["metadata"], "name" | "labels" | "annotations"> & {
     readonly ownerReferences?: readonly { readonly uid: string }[];
   };
+  /** Only a ReplicaSet has this. */
+  readonly spec?: Partial<Controller["spec"]>;
+  /** Only a ControllerRevision has these two. */
   readonly revision?: number;
+  readonly data?: { readonly spec?: Partial<Controller["spec"]> };
 }
 
 const numberOf = ({ revision, metadata }: TemplateRevision) =>
   revision ?? Number(metadata.annotations?.["deployment.kubernetes.io/revision"] ?? 0);
 
-/** Whether a pod's label is the end of a revision's name, or all of it as for a StatefulSet. */
-function isOfRevision({ metadata: { labels = {} } }: Pod, revision: TemplateRevision | undefined) {
-  const hash = labels["pod-template-hash"] ?? labels["controller-revision-hash"];
-  return `-${revision?.metadata.name}`.endsWith(`-${hash}`);
+/** Returns a Deployment's or a ReplicaSet's template, without the label that only the latter has. */
+function withoutHash({ spec }: Pick<TemplateRevision, "spec">) {
+  const { metadata, ...rest } = spec?.template ?? {};
+  const labels = { ...metadata?.labels, "pod-template-hash": "" };
+  return { ...rest, metadata: { ...metadata, labels } };
+}
+
+/**
+ * Whether a workload's controller counts a pod as updated. Each kind has its own rule.
+ *
+ * @param revisions - The workload's own, the newest first. A controller gives the highest number to
+ *   the revision that it selects.
+ * @see `IsPodUpdated`, `FindNewReplicaSet` and `getPodRevision` in Kubernetes's pkg/controller
+ */
+function isUpToDate(pod: Pod, { kind, object }: Workload, revisions: readonly TemplateRevision[]) {
+  const { labels = {} } = pod.metadata;
+  const hasLabel = (key: string, value?: string) => value !== undefined && labels[key] === value;
+  const hash = "controller-revision-hash";
+  if (kind === "StatefulSet") return hasLabel(hash, object.status?.updateRevision);
+  if (kind === "Deployment") {
+    // A Deployment that is paused, or is recreating its pods, has no ReplicaSet for its template.
+    const current = revisions.find((each) =>
+      isDeepStrictEqual(withoutHash(each), withoutHash(object)),
+    );
+    return current !== undefined && controllerOf(pod)?.name === current.metadata.name;
+  }
+  // A new version of Kubernetes may give an unchanged template a new revision, as 1.34 does. The
+  // pods then stay, because their generation still matches.
+  const generation = object.metadata.annotations?.["deprecated.daemonset.template.generation"];
+  return (
+    hasLabel(hash, revisions[0]?.metadata.labels?.[hash]) ||
+    hasLabel("pod-template-generation", generation)
+  );
 }
 
 type Workload = Pick<ReleaseWorkload, "kind" | "object">;
@@ -121,14 +156,15 @@ async function withPods(
     ({ status }) => !["Succeeded", "Failed"].includes(status.phase ?? ""),
   );
 
-  return workloads.map(({ kind, object }) => {
+  return workloads.map((workload) => {
+    const { kind, object } = workload;
     const pods = active.filter(
       (pod) => ownerOf(pod) === `${kind}/${namespace}/${object.metadata.name}`,
     );
-    const newest = newestFirst.find(({ metadata }) =>
+    const own = newestFirst.filter(({ metadata }) =>
       metadata.ownerReferences?.some(({ uid }) => uid === object.metadata.uid),
     );
-    return { kind, object, pods, outdated: pods.filter((pod) => !isOfRevision(pod, newest)) };
+    return { kind, object, pods, outdated: pods.filter((pod) => !isUpToDate(pod, workload, own)) };
   });
 }
 

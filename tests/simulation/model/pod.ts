@@ -33,6 +33,10 @@ export interface App {
   version: number;
   /** Whether an update replaces one pod at a time, once all are Ready, and not all pods at once. */
   rolls?: boolean;
+  /** How many pods such an update replaces at a time, if not one. */
+  maxUnavailable?: number;
+  /** A paused Deployment gets no ReplicaSet for a new template, and keeps its pods. */
+  isPaused?: boolean;
   /** The version whose pods crash-loop on every node. */
   badVersion?: number;
   /** How many of its pods fit on a node. A crash-looping pod is Ready for half of the time. */
@@ -79,6 +83,22 @@ export interface App {
 export const hostVolumesOf = ({ name }: Pick<App, "name">) =>
   name === "cni" ? [{ hostPath: { path: "/etc/cni/net.d" } }] : [];
 
+/** A version of a workload's pod template: a ReplicaSet or a ControllerRevision. */
+export interface Revision {
+  readonly version: number;
+  readonly hash: string;
+  /** How many templates the workload had had when it last selected this revision. */
+  readonly generation: number;
+}
+
+/** The labels by which a controller recognizes the revision of a pod. */
+export function revisionLabelsOf({ kind, name }: App, { hash, generation }: Revision): Labels {
+  if (kind === "Deployment") return { "pod-template-hash": hash };
+  if (kind === "StatefulSet") return { "controller-revision-hash": `${name}-${hash}` };
+  if (kind !== "DaemonSet") return {};
+  return { "controller-revision-hash": hash, "pod-template-generation": String(generation) };
+}
+
 /** A pod. Times are virtual seconds since the Unix epoch. */
 export class Pod {
   readonly app: App;
@@ -86,6 +106,8 @@ export class Pod {
   readonly uid: string;
   readonly name: string;
   readonly version: number;
+  /** The revision that its controller had selected when it was created. */
+  readonly revision: Revision;
   /** Undefined until it is scheduled. */
   machine: Machine | undefined;
   /** When its container last started. `Infinity` while it has none. */
@@ -100,13 +122,14 @@ export class Pod {
   /** When it last failed its readiness probe. */
   #unreadyAt = -Infinity;
 
-  constructor(app: App, index: number, uid: string, now: number) {
+  constructor(app: App, revision: Revision, index: number, uid: string, now: number) {
     const isNumbered = /^(Stateful|Daemon)Set$/.test(app.kind) || app.pinnedBy === "volume";
     this.app = app;
     this.index = index;
     this.uid = uid;
     this.name = app.kind === "Pod" ? app.name : `${app.name}-${isNumbered ? index : `x${uid}`}`;
-    this.version = app.version;
+    this.version = revision.version;
+    this.revision = revision;
     this.changedAt = now;
   }
 
@@ -122,12 +145,11 @@ export class Pod {
   }
 
   get labels(): Labels {
-    const { kind, name, labels, leader } = this.app;
+    const { name, labels, leader } = this.app;
     return {
       app: name,
       ...labels,
-      [kind === "Deployment" ? "pod-template-hash" : "controller-revision-hash"]:
-        `${this.version}a`,
+      ...revisionLabelsOf(this.app, this.revision),
       ...(leader?.index === this.index && leader.labels),
     };
   }
@@ -184,7 +206,7 @@ export class Pod {
     const { kind, name, pinnedBy, tolerates } = app;
     const owner =
       kind === "Deployment"
-        ? { kind: "ReplicaSet", name: `${name}-${this.version}a` }
+        ? { kind: "ReplicaSet", name: `${name}-${this.revision.hash}` }
         : { kind, name };
     const claim = { name: "data", persistentVolumeClaim: { claimName: `${name}-${index}` } };
     return {

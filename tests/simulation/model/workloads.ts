@@ -2,7 +2,7 @@
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
-import { type App, hostVolumesOf, Pod } from "./pod.ts";
+import { type App, hostVolumesOf, Pod, type Revision, revisionLabelsOf } from "./pod.ts";
 
 /** What happens to workloads without any rollout having caused it. */
 export const workloadEvents = [
@@ -53,8 +53,12 @@ export class Workloads {
   readonly #pods = new Map<App, Pod[]>(
     [...this.daemonSets, this.#db, this.#web].map((each) => [each, []]),
   );
+  /** Each workload's revisions. The last is the one that its controller has selected. */
+  readonly #revisions = new Map<App, Revision[]>();
   /** The machines that have a Node. */
   #nodes: Machine[] = [];
+  /** Whether the controllers are older than Kubernetes 1.34. */
+  #precedes134 = false;
   #lastUid = 0;
 
   constructor(cluster: Cluster) {
@@ -128,28 +132,65 @@ export class Workloads {
     if (plural === "replicasets" || plural === "controllerrevisions") {
       return [...this.#pods.keys()]
         .filter(({ kind }) => (kind === "Deployment") === (plural === "replicasets"))
-        .map(({ name, version }) => ({
-          metadata: { name: `${name}-${version}a`, ownerReferences: [{ uid: name }] },
-        }));
+        .flatMap((app) =>
+          this.#revisionsOf(app).map((each, index) => revisionObjectOf(app, each, index + 1)),
+        );
     }
     return [...this.#pods]
       .filter(([{ kind }]) => `${kind.toLowerCase()}s` === plural)
-      .map(([{ name, replicas, version, release, hostNetwork }, pods]) => {
-        const volumes = hostVolumesOf({ name });
-        return {
-          metadata: {
-            name,
-            namespace: "apps",
-            uid: name,
-            annotations: release && { "meta.helm.sh/release-name": release },
-          },
-          spec: { replicas, template: { spec: { version, volumes, hostNetwork, containers: [] } } },
-          status: {
-            desiredNumberScheduled: pods.length,
-            numberReady: pods.filter(isHealthy).length,
-          },
-        };
-      });
+      .map(([app, pods]) => this.#objectOf(app, pods));
+  }
+
+  #objectOf(app: App, pods: readonly Pod[]): Json {
+    const { kind, name, replicas, release, rolls, maxUnavailable = 1, isPaused } = app;
+    const { hash, generation } = this.#revisionOf(app);
+    const isDaemonSet = kind === "DaemonSet";
+    const rollingUpdate = { maxUnavailable: rolls ? maxUnavailable : "100%", maxSurge: 0 };
+    const annotations = {
+      ...(release && { "meta.helm.sh/release-name": release }),
+      ...(isDaemonSet && { "deprecated.daemonset.template.generation": String(generation) }),
+    };
+    return {
+      metadata: { name, namespace: "apps", uid: name, annotations },
+      spec: {
+        replicas,
+        paused: isPaused,
+        template: templateOf(app, app.version),
+        ...(isDaemonSet && { updateStrategy: { type: "RollingUpdate", rollingUpdate } }),
+      },
+      status: {
+        desiredNumberScheduled: pods.length,
+        updatedNumberScheduled: pods.filter((pod) => this.#isUpdated(pod)).length,
+        numberReady: pods.filter(isHealthy).length,
+        ...(kind === "StatefulSet" && { updateRevision: `${name}-${hash}` }),
+      },
+    };
+  }
+
+  /**
+   * Brings a workload's revisions up to date. Kubernetes 1.34 serializes a template differently, so
+   * a DaemonSet's controller of that version no longer recognizes an older revision.
+   */
+  #revisionsOf(app: App): Revision[] {
+    const { kind, version, isPaused } = app;
+    const hash = `${version}${kind === "DaemonSet" && this.#precedes134 ? "b" : "a"}`;
+    const known = this.#revisions.get(app) ?? [];
+    const last = known.at(-1);
+    if (last && (last.hash === hash || isPaused)) return known;
+    const generation = (last?.generation ?? 0) + (last?.version === version ? 0 : 1);
+    const next = [...known.filter((each) => each.hash !== hash), { version, hash, generation }];
+    this.#revisions.set(app, next);
+    return next;
+  }
+
+  #revisionOf(app: App): Revision {
+    return this.#revisionsOf(app).at(-1) as Revision;
+  }
+
+  /** Whether a pod's controller counts it as up to date. */
+  #isUpdated({ app, revision }: Pod): boolean {
+    const { hash, generation } = this.#revisionOf(app);
+    return revision.hash === hash || revision.generation === generation;
   }
 
   /** The PodDisruptionBudgets. */
@@ -271,6 +312,8 @@ export class Workloads {
   reconcile(): void {
     const { machines, nodes, hasApiServer } = this.#cluster;
     this.#nodes = machines.filter(({ hostname }) => nodes.has(hostname));
+    const leader = machines.find(({ apiServer }) => apiServer.value)?.active;
+    if (leader) this.#precedes134 = Number(leader.controlPlaneVersion.split(".")[1]) < 34;
     // `db` follows its volume, which the user restores when the first node is removed.
     const first = this.#nodes[0]?.hostname;
     if (first && first !== this.#db.on?.[0]) this.#db.on = [first];
@@ -302,13 +345,15 @@ export class Workloads {
     for (const pod of pods) if (!pod.machine) this.#schedule(pod);
   }
 
-  /** Deletes an outdated pod that is down, or else any outdated pod once all pods are healthy. */
+  /** Deletes an outdated pod that is down, or else any outdated pod while few enough are down. */
   #roll(app: App, pods: readonly Pod[]): void {
     const { scheduler, reconcile } = this.#cluster;
-    const outdated = pods.filter((pod) => pod.version !== app.version && !pod.isTerminating);
+    const outdated = pods.filter((pod) => !this.#isUpdated(pod) && !pod.isTerminating);
     // A Deployment has already replaced a terminating pod, which may never end on a dead node.
     const counted = pods.filter((pod) => app.kind !== "Deployment" || !pod.isTerminating);
-    const next = counted.every(isHealthy) ? outdated[0] : outdated.find((pod) => !pod.isReady);
+    const down = counted.filter((pod) => !isHealthy(pod)).length;
+    const next =
+      down < (app.maxUnavailable ?? 1) ? outdated[0] : outdated.find((pod) => !pod.isReady);
     if (!next) return;
     next.deletedAt = scheduler.now;
     scheduler.after(app.stopSeconds, reconcile);
@@ -339,8 +384,9 @@ export class Workloads {
     }
   }
 
-  #isGone({ app, machine, index, version, deletedAt, isTerminating }: Pod): boolean {
-    if (version !== app.version && !app.rolls) return true;
+  #isGone(pod: Pod): boolean {
+    const { app, machine, index, version, deletedAt, isTerminating } = pod;
+    if (version !== app.version && !app.rolls && !this.#isUpdated(pod)) return true;
     if (machine && !this.#nodes.includes(machine)) return true;
     if (machine && app.kind === "DaemonSet" && !wantsDaemonOn(app, machine)) return true;
     if (!isTerminating) return app.kind !== "DaemonSet" && index >= app.replicas;
@@ -350,7 +396,8 @@ export class Workloads {
   }
 
   #newPod(app: App, index: number): Pod {
-    return new Pod(app, index, String(++this.#lastUid), this.#cluster.scheduler.now);
+    const { now } = this.#cluster.scheduler;
+    return new Pod(app, this.#revisionOf(app), index, String(++this.#lastUid), now);
   }
 
   /** Prefers the node with the fewest pods of the same workload, and then with the fewest pods. */
@@ -381,6 +428,30 @@ export class Workloads {
     if (!candidates.some(({ index }) => index === leader.index))
       leader.index = candidates[0]?.index ?? leader.index;
   }
+}
+
+/** A workload's pod template in one of its versions. */
+const templateOf = (app: App, version: number): Json => ({
+  spec: {
+    version,
+    volumes: hostVolumesOf(app),
+    hostNetwork: app.hostNetwork,
+    containers: app.name === "cni" ? [{ name: "agent", image: "example.com/cni" }] : [],
+  },
+});
+
+function revisionObjectOf(app: App, revision: Revision, number: number): Json {
+  const labels = revisionLabelsOf(app, revision);
+  const name = `${app.name}-${revision.hash}`;
+  const metadata = { name, labels, ownerReferences: [{ uid: app.name }] };
+  const template = templateOf(app, revision.version);
+  if (app.kind !== "Deployment")
+    return { metadata, revision: number, data: { spec: { template } } };
+  const annotations = { "deployment.kubernetes.io/revision": String(number) };
+  return {
+    metadata: { ...metadata, annotations },
+    spec: { template: { ...template, metadata: { labels } } },
+  };
 }
 
 const isHealthy = (pod: Pod) => pod.isReady && !pod.isTerminating;
