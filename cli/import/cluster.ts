@@ -11,10 +11,10 @@ import { listTupprUpgrades, type TupprUpgrade } from "../../lib/clients/kubernet
 import type { KubernetesNode, Metadata, Pod } from "../../lib/clients/kubernetes/types.ts";
 import { cniName } from "../../lib/config/apps/cni.ts";
 import { parseRendered } from "../../lib/config/apps/rendered.ts";
+import { mayBeCni } from "../../lib/config/apps/workloads.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
 import { virtualIpsIn } from "../../lib/machine-config/network.ts";
 import { roleIn } from "../../lib/machine-config/parse.ts";
-import { mayBeCni } from "../../lib/releases/rebuild/workloads.ts";
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import { assertOneControlPlane, type FoundConfig } from "../../lib/setup/import/read.ts";

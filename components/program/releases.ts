@@ -6,10 +6,13 @@ import {
   type Release,
   releaseKeyOf,
 } from "../../lib/config/apps/types.ts";
+import { mayBeCni } from "../../lib/config/apps/workloads.ts";
 import { connectToObserve, type PlannedStack } from "../../lib/operations/plan-stack.ts";
+import { checkManagedCni } from "../../lib/releases/cni-objects.ts";
 import { hasEffect } from "../../lib/releases/edited-objects.ts";
 import { beginObjects } from "../../lib/rollout/actions/objects.ts";
 import { beginRelease } from "../../lib/rollout/actions/release.ts";
+import { assertCniPace } from "../../lib/rollout/gates/cni-update.ts";
 import type { Context } from "../../lib/rollout/model/context.ts";
 import { type Failure, failureOf } from "../../lib/rollout/model/events.ts";
 import { createsCluster } from "../../lib/rollout/model/plan.ts";
@@ -72,6 +75,7 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
         operation === "create" &&
         (await tryApi(ofObjects, (api) => hasEffect(api, object))) === false;
       if (isIdle) return false;
+      if (mayBeCni(object)) await assertCniPace(ofObjects, (api) => checkManagedCni(api, [object]));
       waiting ??= queueObjects(ofObjects);
       waiting.names.push(identityOf(object));
       await waiting.recorded;

@@ -6,8 +6,10 @@ import { releaseKeyOf } from "../config/apps/types.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
 import { areFilesUntrusted } from "../config/secrets/command.ts";
+import type { AppsApi } from "../releases/api.ts";
+import { checkInlineCni, checkManagedCni } from "../releases/cni-objects.ts";
 import { connectApps } from "../releases/connect.ts";
-import { findEditedObjects } from "../releases/edited-objects.ts";
+import { findEditedObjects, listManagedObjects } from "../releases/edited-objects.ts";
 import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
 import {
   absentApps,
@@ -19,12 +21,16 @@ import {
 import { planReleases } from "../releases/plan.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
+import { isControlPlane } from "../rollout/model/declared.ts";
+import { applyOverrides, type Finding, warning } from "../rollout/model/finding.ts";
+import { attempt } from "../rollout/model/wait.ts";
 import { baselineIn, isNewCluster } from "../rollout/observe/observe.ts";
-import { findOutdatedKubernetes } from "../rollout/observe/running.ts";
+import { findOutdatedKubernetes, runningNodes } from "../rollout/observe/running.ts";
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
 import type { PlanSources } from "../rollout/plan/sources.ts";
+import { RetryableError } from "../util/errors.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
 import type { Applied } from "./team/applied.ts";
 import type { Finished } from "./team/follows.ts";
@@ -99,16 +105,43 @@ export async function planStack(
     mode === "status"
       ? undefined
       : await planChangedReleases(context, stack, nodes, { apps, flux, absentObjects });
+  const ofCni = releases && (await checkOtherCni(client, stack, nodes, mayDryRun));
   const sources = {
     ...nodes,
     runningSchematics,
     apps: { ...apps, warnings },
-    releases,
+    releases: ofCni && { ...releases, findings: [...releases.findings, ...ofCni] },
     editedReleases: listEdited(apps),
     editedObjects,
     absentApps: [...absentReleases, ...absentObjects],
   };
   return { ...sources, plan: plan(sources), stack, flux };
+}
+
+/** Checks the update of a CNI that comes from a plain object, or from an inline manifest. */
+async function checkOtherCni(
+  api: AppsApi | undefined,
+  stack: OpenedStack,
+  { declared, observed, allowedForRun }: PlanSources,
+  mayDryRun: boolean,
+): Promise<Finding[]> {
+  if (!api) return [];
+  const objects = mayDryRun ? listManagedObjects(stack).map(({ object }) => object) : [];
+  const edited = runningNodes(declared, observed).find(
+    ({ node, observedNode }) =>
+      isControlPlane(node) && !node.paused && observedNode.active !== node.machineConfig,
+  );
+  const findings = await attempt(
+    Promise.all([
+      checkManagedCni(api, objects),
+      edited ? checkInlineCni(api, edited.observedNode.active, edited.node.machineConfig) : [],
+    ]),
+  );
+  // The check is repeated right before the object is written.
+  if (findings instanceof RetryableError)
+    return [warning(`the CNI's update could not be checked: ${findings.message}`)];
+  const allow = [...stack.allow, ...allowedForRun];
+  return applyOverrides(findings.flat(), { allow, allowedForRun });
 }
 
 /** Plans the releases that differ from their files. Undefined without a Kubernetes API. */

@@ -21,10 +21,21 @@ import { objectsAfterRelease, prerequisitesOf } from "./observe.ts";
  * @throws {ClientError} If a request fails, or the API server rejects the object.
  */
 export async function hasEffect(api: AppsApi, object: KubernetesObject): Promise<boolean> {
+  const result = await dryRun(api, object);
+  if (!result) return object.apiVersion !== "v1" || object.kind !== "Namespace";
+  return contentDigestOf(result.applied) !== contentDigestOf(result.live);
+}
+
+/**
+ * Returns an object as it is, and as Pulumi would leave it. Undefined if it does not exist.
+ *
+ * @throws {ClientError} If a request fails, or the API server rejects the object.
+ */
+export async function dryRun(api: AppsApi, object: KubernetesObject) {
   const collection = await findCollection(api, object);
   const path = collection && pathIn(collection, object);
   const live = path && (await api.find<ServedObject>(path, { verbatim: true }));
-  if (!live) return object.apiVersion !== "v1" || object.kind !== "Namespace";
+  if (!live) return undefined;
 
   const manager = object.metadata.annotations?.["pulumi.com/patchFieldManager"] ?? appFieldManager;
   const query = `dryRun=All&force=true&fieldManager=${encodeURIComponent(manager)}`;
@@ -34,17 +45,14 @@ export async function hasEffect(api: AppsApi, object: KubernetesObject): Promise
     body: object,
     verbatim: true,
   });
-  return contentDigestOf(applied) !== contentDigestOf(live);
+  return { live, applied };
 }
 
-/** Lists the managed objects that are known to be new or edited. It changes nothing. */
-export async function findEditedObjects(
-  api: AppsApi,
-  stack: Pick<Apps, "releases" | "manifests" | "namespaces">,
-): Promise<EditedObject[]> {
+/** Lists the objects that Pulumi keeps up to date, each with the release that it follows. */
+export function listManagedObjects(stack: Pick<Apps, "releases" | "manifests" | "namespaces">) {
   const first = [...namespacesOf(stack), ...prerequisitesOf(stack).managed];
   const managed = stack.releases.filter(({ lifecycle }) => lifecycle === "managed");
-  const declared = [
+  return [
     ...first.map((object) => ({ object, release: undefined })),
     ...managed
       .map(releaseKeyOf)
@@ -52,6 +60,14 @@ export async function findEditedObjects(
         objectsAfterRelease(stack, release).map((object) => ({ object, release })),
       ),
   ];
+}
+
+/** Lists the managed objects that are known to be new or edited. It changes nothing. */
+export async function findEditedObjects(
+  api: AppsApi,
+  stack: Pick<Apps, "releases" | "manifests" | "namespaces">,
+): Promise<EditedObject[]> {
+  const declared = listManagedObjects(stack);
   const isEdited = await pMap(declared, ({ object }) => orUnknown(hasEffect(api, object)), {
     concurrency: 8,
   });

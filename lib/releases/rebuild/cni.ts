@@ -6,12 +6,12 @@
 import { cniImage } from "../../config/apps/cni.ts";
 import { fieldAt } from "../../config/apps/documents.ts";
 import { identityOf } from "../../config/apps/types.ts";
+import { imagesOf, mayBeCni, podSpecOf } from "../../config/apps/workloads.ts";
 import { deploysCni } from "../../machine-config/addons.ts";
 import { type Documents, readAll, readSetting } from "../../machine-config/read.ts";
 import { docLink } from "../../util/paths.ts";
 import { type Finding, warning } from "./finding.ts";
 import { objectsOf, type Source } from "./sources.ts";
-import { imagesOf, mayBeCni, podSpecOf } from "./workloads.ts";
 
 interface Candidate {
   /** Undefined for the CNI that the machine config selects. */

@@ -1,13 +1,13 @@
 /** Checks that a GitOps controller can take over where the bootstrap ends. */
 import { fieldAt, listAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject } from "../../config/apps/types.ts";
+import { imagesOf } from "../../config/apps/workloads.ts";
 import { deploysCoreDns } from "../../machine-config/addons.ts";
 import type { Documents } from "../../machine-config/read.ts";
 import { docLink } from "../../util/paths.ts";
 import { type Finding, unlessUnread, warning } from "./finding.ts";
 import { kindsDefinedBy, qualifiedKindOf } from "./kinds.ts";
 import { objectsOf, type Source } from "./sources.ts";
-import { imagesOf } from "./workloads.ts";
 
 /** The kinds that make Flux, Argo CD or Fleet apply a repository. */
 const syncKinds =

@@ -1,6 +1,7 @@
 /** Finds kinds, namespaces, Secrets and capabilities that the bootstrap needs, and does not get. */
 import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
 import { type KubernetesObject, releaseKeyOf } from "../../config/apps/types.ts";
+import { podSpecOf } from "../../config/apps/workloads.ts";
 import type { Stack } from "../../config/load.ts";
 import { docLink } from "../../util/paths.ts";
 import { isMapping } from "../../util/values.ts";
@@ -8,7 +9,6 @@ import { isCrd } from "../objects.ts";
 import { errorInRelease, type Finding, unlessUnread, warning } from "./finding.ts";
 import { builtInKinds, kindsDefinedBy, qualifiedKindOf } from "./kinds.ts";
 import { hookOf, objectsOf, type Source } from "./sources.ts";
-import { podSpecOf } from "./workloads.ts";
 
 /** Returns the file and line of a manifest, or else the folder of the release that renders it. */
 const locate = (stack: Stack, source: Source, object: KubernetesObject) =>

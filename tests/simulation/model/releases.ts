@@ -11,6 +11,8 @@ export interface SimulatedRelease extends ReleaseSpec {
   edit?: () => unknown;
   /** The version that `declareChart` has put into its files. */
   chart?: Chart;
+  /** The value in its files for its DaemonSets, if it sets one. */
+  maxUnavailable?: number;
 }
 
 /** The versions of a chart. With `silent`, the pods are Ready, but carry no traffic or resolve nothing. */

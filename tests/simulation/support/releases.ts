@@ -39,7 +39,7 @@ export function addReleases(sim: Simulation) {
   return { agents, servers, versionOn };
 }
 
-/** Puts a version into a release's files. */
+/** Puts a version into a release's files, beside the release's `maxUnavailable`. */
 export function declareChart(
   { stack, cluster }: Simulation,
   name: ReleaseEdit["release"],
@@ -51,7 +51,10 @@ export function declareChart(
   const release = stack.releases.find((each) => each.name === `apps/${name}`) as SimulatedRelease;
   const version = charts[chart];
   release.chart = chart;
-  release.edit = app.version === version ? undefined : () => Object.assign(app, { version });
+  const { maxUnavailable } = release;
+  const values = { version, ...(maxUnavailable && { maxUnavailable, rolls: true }) };
+  const isApplied = Object.entries(values).every(([key, value]) => app[key as keyof App] === value);
+  release.edit = isApplied ? undefined : () => Object.assign(app, values);
 }
 
 /** Whether a chart does damage. */

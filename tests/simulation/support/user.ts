@@ -25,7 +25,7 @@ import { observeRun } from "../../../lib/rollout/observe-run.ts";
 import { type Limits, limitsOf } from "../../../lib/rollout/plan/limits.ts";
 import { type PlannedRun, plan as planFrom } from "../../../lib/rollout/plan/plan.ts";
 import { generationsIn } from "../../../lib/rollout/plan/recorded.ts";
-import type { RecordedStep } from "../../../lib/rollout/plan/sources.ts";
+import type { PlanSources, RecordedStep } from "../../../lib/rollout/plan/sources.ts";
 import {
   type AppStep,
   onlyRunsPlannedWork,
@@ -44,6 +44,7 @@ import { contextFor } from "../model/context.ts";
 import type { Oracle } from "../model/oracle.ts";
 import { Process, type Run } from "../model/process.ts";
 import { planRun } from "./plan-run.ts";
+import { planEditedReleases } from "./render-releases.ts";
 import type { Stack } from "./stack.ts";
 
 /** The outcome of one command. `seconds` is its duration in virtual time. */
@@ -148,9 +149,9 @@ export class SimulatedUser {
   preview(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
     return this.#run("preview", declared, overrides, (run) =>
       this.#spawn(run, "plan", async (context) => {
-        const sources = await observeRun(context, declared, "preview");
+        const sources = await this.#observe(context, declared, "preview");
         const steps = [...this.state.values()];
-        const plan = planFrom({ ...sources, editedReleases: this.#editedReleases, record: steps });
+        const plan = planFrom({ ...sources, record: steps });
         this.#recordPlan(run, plan);
         this.lastPreview = { plan, limits: limitsOf(plan, generationsIn(steps)) };
       }),
@@ -176,10 +177,7 @@ export class SimulatedUser {
       let planned: PlannedRun | undefined;
       await this.#spawn(run, "plan", async (context) => {
         const confirmed = preview ? [preview.limits] : [];
-        const sources = {
-          ...(await observeRun(context, declared, "up", confirmed)),
-          editedReleases: this.#editedReleases,
-        };
+        const sources = await this.#observe(context, declared, "up", confirmed);
         planned = { ...sources, plan: planFrom(sources) };
         this.#recordPlan(run, planned.plan);
         run.planLines = formatPlan(planned.plan);
@@ -365,8 +363,15 @@ export class SimulatedUser {
     run.error = formatRefusals(plan.prevented.refusals);
   }
 
-  get #editedReleases(): string[] {
-    return this.#stack.releases.filter(({ edit }) => edit).map(({ name }) => name);
+  /** Reads what a plan is made from, including the releases. */
+  async #observe(...args: Parameters<typeof observeRun>): Promise<PlanSources> {
+    const sources = await observeRun(...args);
+    const { releases } = this.#stack;
+    return {
+      ...sources,
+      releases: await planEditedReleases(args[0], this.#cluster, releases, sources),
+      editedReleases: releases.filter(({ edit }) => edit).map(({ name }) => name),
+    };
   }
 
   /** Starts each step as soon as its dependencies have ended. Returns the names of the steps. */

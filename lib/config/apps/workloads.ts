@@ -1,8 +1,8 @@
 /** Reads the pods that an object runs. */
 
-import { isCniConfigPath } from "../../config/apps/cni.ts";
-import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
-import type { KubernetesObject } from "../../config/apps/types.ts";
+import { isCniConfigPath } from "./cni.ts";
+import { fieldAt, listAt, stringAt } from "./documents.ts";
+import type { KubernetesObject } from "./types.ts";
 
 const podSpecPaths = ["spec", "spec.template.spec", "spec.jobTemplate.spec.template.spec"];
 

@@ -1,0 +1,50 @@
+/** Applies validation/cni-update.ts to the objects of a release, a folder or Talos's manifests. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { mayBeCni } from "../../config/apps/workloads.ts";
+import { allowedIn, type ReadContext } from "../model/context.ts";
+import { applyOverrides, type Finding, labeled, prevents } from "../model/finding.ts";
+import { readRunningCni } from "../observe/cni-update.ts";
+import { withApi } from "../observe/kubernetes.ts";
+import { StopError } from "../stop/error.ts";
+import { checkCniUpdate, type ObjectUpdate } from "../validation/cni-update.ts";
+
+/**
+ * Returns the refusals, to which the caller applies the overrides. It sends no request unless one
+ * of the objects is a CNI's DaemonSet.
+ *
+ * @param source - Where the user edits those objects.
+ * @throws {ClientError} If a request fails.
+ */
+export async function findHastyCniUpdates(
+  api: Pick<KubernetesClient, "find">,
+  updates: readonly ObjectUpdate[],
+  source: string,
+): Promise<Finding[]> {
+  const check = async (update: ObjectUpdate) => {
+    const { namespace = "default", name } = update.object.metadata;
+    const running = await readRunningCni(api, namespace, name);
+    // A first installation replaces no pod.
+    return running ? checkCniUpdate(update, running, source) : [];
+  };
+  return (await Promise.all(updates.filter(({ object }) => mayBeCni(object)).map(check))).flat();
+}
+
+/**
+ * Repeats a check right before its objects are written, because the plan may not have known them.
+ *
+ * @throws {StopError} If it finds a refusal that the user has not overridden.
+ */
+export async function assertCniPace(
+  context: ReadContext,
+  check: (api: KubernetesClient) => Promise<Finding[]>,
+): Promise<void> {
+  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const refusals = applyOverrides(await withApi(context, check), allowed).filter(prevents);
+  if (refusals.length === 0) return;
+  throw new StopError({
+    code: "blocked",
+    facts: refusals.map((each) => labeled(each, each.message)),
+    remedies: refusals.flatMap(({ remedies }) => remedies),
+  });
+}
