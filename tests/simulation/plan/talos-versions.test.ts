@@ -66,11 +66,11 @@ describe.each([
   const image = "registry.k8s.io/etcd:v3.7.3";
   const cluster = () => smallCluster({ stack: { talosVersion: "v1.15.0" } });
 
-  test("a new image is pulled first, and gets a snapshot and a reboot", async () => {
+  test("a new image is pulled first, and gets a snapshot and no reboot", async () => {
     const sim = await cluster();
     sim.stack.patch(patchOf({ image }), "c1");
     expect((await sim.preview()).work.pulls).toMatchObject([{ images: [{ reference: image }] }]);
-    expect(disruptionsOf(await converge(sim))).toContain("reboot c1");
+    expect(disruptionsOf(await converge(sim))).not.toContain("reboot c1");
     expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-etcd-image");
   });
 
