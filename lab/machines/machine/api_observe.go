@@ -177,7 +177,7 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 		controlPlane.EtcdStatus().State == controlplane.Running {
 		// Nothing else has a process ID in the lab.
 		switch in.GetPath() {
-		case "/sys/fs/cgroup" + constants.CgroupEtcd + "/cgroup.procs":
+		case "/sys/fs/cgroup/" + constants.CgroupEtcd + "/cgroup.procs":
 			return stream.Send(&common.Data{Bytes: []byte("2379\n")})
 		case "/proc/2379/cmdline":
 			return stream.Send(&common.Data{Bytes: etcdCommandLine(controlPlane)})
