@@ -241,8 +241,10 @@ func ImageTag(image string) string {
 
 // Errors returned by Bootstrap and LeaveEtcd.
 var (
-	ErrNotReady      = errors.New("etcd is not ready yet")
-	ErrLeft          = errors.New("etcd member left the cluster, the machine should be rebooted to join the cluster back")
+	ErrNotReady = errors.New("etcd is not ready yet")
+	ErrLeft     = errors.New(
+		"etcd member left the cluster, the machine should be rebooted to join the cluster back",
+	)
 	ErrAlreadyExists = errors.New("etcd data directory is not empty")
 	ErrLastMember    = errors.New("the last etcd member cannot leave the cluster")
 )
