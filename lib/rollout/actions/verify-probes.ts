@@ -1,10 +1,19 @@
 /** Runs the probes of one node's verification (verify.ts), and remembers their results. */
 
-import { recordFailures, recordPassed } from "../gates/baseline/missing-tests.ts";
-import { failedProbesOn } from "../halt/open-tests.ts";
+import { recordPassed } from "../gates/baseline/missing-tests.ts";
+import { recordFailures } from "../gates/baseline/write.ts";
+import { closeTests, failedProbesOn } from "../halt/open-tests.ts";
+import { hasWorkedAnywhere } from "../halt/take-baseline.ts";
 import { withoutTransitional } from "../health/between-nodes.ts";
 import { withoutAllowed } from "../health/faults.ts";
-import { type Condition, type ConditionType, coreProbes, failing } from "../model/conditions.ts";
+import type { Baseline } from "../model/baseline.ts";
+import {
+  type Condition,
+  type ConditionType,
+  coreProbes,
+  failing,
+  isBroken,
+} from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
@@ -27,6 +36,7 @@ import {
   lacksShortNames,
   obstacleOf,
   type ProbeResult,
+  passedIn,
   showsFailure,
   toCondition,
   type Unpassed,
@@ -131,8 +141,19 @@ export class VerificationProbes {
       !onlyMakesRoom || obstacleOf(causeOf({ results, allow: [] }, result)) !== "no-room";
     const pending = typesOf(unpassedIn(results).filter(isPending));
     const types = coreProbes.filter((type) => !pending.includes(type));
-    const required = typesOf(results.filter(({ kind }) => kind === "passed"));
+    // A node that was too broken to be tested has to pass what other nodes pass, once it is repaired.
+    const isFirstTest =
+      !baseline.probes?.[this.#node.hostname] && isBroken(this.before?.faults ?? []);
+    const lacking = results.filter(
+      (each) =>
+        isFirstTest &&
+        showsFailure(each) &&
+        coreProbes.includes(each.type) &&
+        hasWorkedAnywhere(baseline, each.type),
+    );
+    const required = typesOf([...passedIn(results), ...lacking]);
     await recordPassed(this.#context, this.#node, baseline, types, { required, beforeWrite });
+    await recordFailures(this.#context, lacking.map(toCondition));
   }
 
   /** Stores the probes that still fail, so that a later run cannot pass them for lack of room. */
@@ -183,7 +204,14 @@ export class VerificationProbes {
       peers: partnersOf(node, peers, baseline),
       allocatableBefore,
       lacksShortNames: required.some((each) => lacksShortNames(each)),
-      failures: isRollback ? [] : failedProbesOn(baseline, node.hostname),
+      failures: isRollback ? [] : failedProbesOn(sinceLastChange(baseline, node), node.hostname),
     };
   }
+}
+
+/** Leaves out the failures from before a node's last change. They hold the halt, and not the node. */
+function sinceLastChange(baseline: Baseline | undefined, { hostname }: NodeRef) {
+  const earlier =
+    baseline?.changes.findLast((each) => each.hostname === hostname)?.earlierRegressions ?? {};
+  return baseline && closeTests(baseline, (test) => test.kind === "failure" && test.key in earlier);
 }

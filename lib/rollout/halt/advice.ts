@@ -24,6 +24,7 @@ import {
   type Baseline,
   findRelease,
   haltedNodesIn,
+  isEdit,
   isReverted,
   precedesEdit,
   type RecordedChange,
@@ -112,9 +113,32 @@ export function adviseOnHalt(
   if (stalled.some(isStarting) && stalled.every((each) => isStarting(each) || onlyLacksNode(each)))
     remedies.push({ action: "wait", limit: "phoebe:nodeTimeout" });
 
-  const broken = hostnamesIn(stalled.filter(isEssential));
+  const broken = hostnamesIn(stalled.filter((each) => isEssential(each) && !each.unseen));
   if (broken.length > 0) remedies.push({ action: "pause", hostnames: broken });
-  return [...remedies, ...allowFaults(stalled, allow)];
+  return [...remedies, ...stalled.flatMap(adviseOnUnseen), ...allowFaults(stalled, allow)];
+}
+
+/** Returns the advice that lets the next run see whether a failure is cured. */
+function adviseOnUnseen({ unseen, reason, hostnames = [], subject }: Regression): Remedy[] {
+  const places = hostnames.join(" or ");
+  switch (unseen) {
+    case "paused":
+      return [{ action: "unpause", hostnames }];
+    case "moved":
+      return [
+        repair(
+          `To test ${subject.part} again, get one of its pods onto ${places}, and run this again.`,
+        ),
+      ];
+    case "untestable":
+      // A node that does not answer has advice of its own.
+      if (reason === "RequestFailed") return [];
+      return [
+        repair(`To repeat the check, let a test pod run on ${subject.name}, and run this again.`),
+      ];
+    default:
+      return [];
+  }
 }
 
 /** Returns the advice to go back or to fix. A fix with `because` is shown before going back. */
@@ -197,8 +221,8 @@ function judgeWayBack(
 }
 
 /**
- * Returns the advice on how to undo a rollout. Empty if the rollout has only rebooted nodes,
- * because a reboot cannot be undone.
+ * Returns the advice on how to undo a rollout. Empty if the rollout has only rebooted or installed
+ * nodes, which cannot be undone.
  *
  * For example, c1 and w1 went from Talos v1.13.9 to v1.14.1, and etcd has converted its data. The
  * advice is then to declare v1.13.9 again, to allow `downgrade/v1.14.1`, and to keep v1.14.1 in
@@ -214,7 +238,7 @@ export function goBackRemediesOf(
   allow: Record<"forRun" | "all", readonly string[]>,
   etcdData?: EtcdData,
 ): Remedy[] {
-  if (changes.every(({ kind }) => kind === "reboot")) return [];
+  if (!changes.some(isEdit)) return [];
   const upgrades = listUpgrades(changes, systems);
   const { yes: revertible = [], "only on workers": ofControlPlane = [] } = Object.groupBy(
     upgrades,
@@ -349,9 +373,13 @@ export function adviseWhileNodesDiffer(
   { overrides }: Context,
   lastNode: string | undefined,
   stop: Stop,
+  baseline?: Baseline,
 ): Remedy[] {
-  const hasNodesLeft = lastNode !== undefined && !hostnamesOf(stop.nodes ?? []).includes(lastNode);
-  return stop.cutOff === "traffic" && stop.code !== "halted" && hasNodesLeft
+  const isLastNamed = hostnamesOf(stop.nodes ?? []).includes(lastNode ?? "");
+  // At a halt, only a fix that has not helped yet may be waiting for the other nodes.
+  const mayNeedOthers =
+    stop.code === "halted" ? baseline?.changes.at(-1)?.earlierRegressions : !isLastNamed;
+  return stop.cutOff === "traffic" && lastNode !== undefined && mayNeedOthers
     ? allowForRun([whileNodesDiffer], overrides.allow)
     : [];
 }

@@ -8,8 +8,22 @@ import {
   workloadIdOf,
   workloadsIn,
 } from "../health/workloads.ts";
-import { type Baseline, changedNodesIn, hasUpgraded, testsIn } from "../model/baseline.ts";
-import { type Condition, condition, hostnameIn } from "../model/conditions.ts";
+import {
+  type Baseline,
+  changedNodesIn,
+  failingIn,
+  hasInstalled,
+  hasUpgraded,
+  hasWorked,
+  testsIn,
+} from "../model/baseline.ts";
+import {
+  type Condition,
+  condition,
+  hostnameIn,
+  isEssential,
+  type KnownFault,
+} from "../model/conditions.ts";
 import { withFlappingPods } from "./flapping.ts";
 
 export interface ClusterHealth {
@@ -19,6 +33,10 @@ export interface ClusterHealth {
   readonly joined: readonly string[];
   /** The hostnames in `joined` whose last change has not passed verification. */
   readonly unverified: readonly string[];
+  /** The hostnames in `joined` that have yet to pass their first check as a new node. */
+  readonly joining?: readonly string[];
+  /** The nodes of the baseline that have a Node, but were not read, because they are paused. */
+  readonly paused?: readonly string[];
   /** The conditions of the nodes, the control plane and storage that are not True. */
   readonly faults: readonly Condition[];
   readonly workloads: WorkloadObjects;
@@ -47,11 +65,18 @@ export interface ClusterHealth {
  */
 export type FirstAdvice = "go back" | "find the cause";
 
+/** What can keep a comparison from seeing whether a failure is cured. */
+export type Unseen = "paused" | "silent" | "gone" | "moved" | "untestable" | "unknown";
+
 /** A condition that is worse than in the baseline. */
 export interface Regression extends Condition {
   readonly firstAdvice: FirstAdvice;
   /** The nodes on which a workload's pods are unavailable, or copies of data have failed. */
   readonly hostnames?: readonly string[];
+  /** The nodes on which it has to pass again. By default, its own node if it points at the rollout. */
+  readonly failedOn?: readonly string[];
+  /** Why an earlier failure stands although it cannot be seen now (open-tests.ts). */
+  readonly unseen?: Unseen;
   /** For a workload: how many of its unavailable pods are not Ready. A decrease is progress. */
   readonly remaining?: number;
   /** For a workload or a Service whose pods may only be starting: when the first of them began. */
@@ -122,12 +147,76 @@ function withVanishedPods(
 
 /**
  * The nodes to compare. A node that has joined since the baseline was taken is left out unless the
- * rollout has changed it, because it need not be healthy before the `ready` step.
+ * rollout has changed it, because it need not be healthy before the `ready` step. For the same
+ * reason, a node that the rollout has installed counts only once that step has checked it.
  */
-export function comparedNodes(baseline: Baseline, { joined }: ClusterHealth): string[] {
-  const known = [...baseline.joined, ...changedNodesIn(baseline)];
+export function comparedNodes(
+  baseline: Baseline,
+  { joined, joining = [] }: ClusterHealth,
+): string[] {
+  const isJoining = (hostname: string) =>
+    joining.includes(hostname) && hasInstalled(baseline, hostname);
+  const known = [
+    ...baseline.joined,
+    ...changedNodesIn(baseline).filter((each) => !isJoining(each)),
+  ];
   return joined.filter((hostname) => known.includes(hostname));
 }
+
+/**
+ * Expects each DaemonSet to work on the nodes that the rollout has installed or repaired. A pod that
+ * was down with its node has no excuse once that node works. It keeps its excuse if the DaemonSet
+ * was failing on a working node too.
+ */
+export function withRevivedNodes(baseline: Baseline, health: ClusterHealth): Baseline {
+  const isDown = (hostname: string) =>
+    health.faults.some((fault) => fault.subject.name === hostname && isEssential(fault));
+  const revived = comparedNodes(baseline, health).filter(
+    (hostname) =>
+      changedNodesIn(baseline).includes(hostname) &&
+      !hasWorked(baseline, hostname) &&
+      !isDown(hostname),
+  );
+  if (revived.length === 0) return baseline;
+
+  const workloads = { ...baseline.workloads };
+  for (const workload of comparedWorkloads(baseline, health)) {
+    const before = workloads[workloadIdOf(workload)];
+    if (workload.kind !== "DaemonSet" || !before) continue;
+    const added = revived.filter(
+      (node) =>
+        !before.working.includes(node) && workload.pods.some((pod) => pod.hostname === node),
+    );
+    // The ID of a DaemonSet's pod is the hostname of its node.
+    const lacking = before.lacking.filter(({ id }) => !added.includes(id));
+    const wasFailing = failingIn(before).some((id) => hasWorked(baseline, id));
+    workloads[workloadIdOf(workload)] = wasFailing
+      ? {
+          ...before,
+          lacking: [...lacking, ...added.map((id) => ({ id, state: "failed" as const }))],
+        }
+      : { ...before, lacking, working: [...before.working, ...added] };
+  }
+  return { ...baseline, workloads };
+}
+
+/** Whether a fault may still exist although `health` lacks it, because its request has failed. */
+export function mayBeHidden(
+  { subject }: KnownFault,
+  { faults, unknownStorage }: ClusterHealth,
+): boolean {
+  const hostname = hostnameIn(subject);
+  const isUnread = faults.some(
+    ({ type, subject: other }) =>
+      type === "Reachable" &&
+      (hostname ? other.kind === "node" && other.name === hostname : other.kind === subject.kind),
+  );
+  const isUnknown = (name: string) => `${subject.part}/`.startsWith(`${name}/`);
+  return isUnread || (subject.kind === "storage" && unknownStorage.some(isUnknown));
+}
+
+export const verifiedIn = ({ joined, unverified }: ClusterHealth): string[] =>
+  joined.filter((hostname) => !unverified.includes(hostname));
 
 export const isOn = (hostnames: readonly string[], { hostname }: WorkloadPod) =>
   hostname !== undefined && hostnames.includes(hostname);

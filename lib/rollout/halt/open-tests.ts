@@ -1,32 +1,46 @@
 /**
  * A rollout's one memory: the list of what has yet to pass. A change *opens* tests, a pass *closes*
- * them, and a failure *stands*. The rollout ends when the list is empty, and a halt ends when the
- * list has no failure.
+ * them, and a failure *stands*.
  *
- * | Kind         | Opened by                               | Closed when                           |
- * |--------------|-----------------------------------------|---------------------------------------|
- * | `values`     | a node's new config or image            | any node with those values has passed |
- * |              |                                         | the core probes                       |
- * | `probe`      | a new node, or a change of the cluster  | that node, or else any, has passed it |
- * | `all probes` | whatever may break every node at once   | no node fails a probe that it passed  |
- * | `workloads`  | a change of a release or an object      | its workloads are rolled out          |
- * | `manifests`  | an edit that may alter Talos's manifests| their objects are applied             |
- * | `failure`    | a regression, or a probe that has failed| see below                             |
+ * | Kind           | Opened by                         | Closed when                                |
+ * |----------------|-----------------------------------|--------------------------------------------|
+ * | `values`       | a node's new config or image      | a node with those passes the core probes   |
+ * | `probe`        | a new node, or a cluster's change | that node, or else any, passes that probe  |
+ * | `all probes`   | what may break all nodes at once  | no node fails a probe that it has passed   |
+ * | `workloads`    | a change of a release or object   | its workloads are rolled out               |
+ * | `manifests`    | an edit of Talos's manifests      | their objects are applied                  |
+ * | `verification` | a node's failed verification      | the node is seen to be verified            |
+ * | `failure`      | a regression, or a failed probe   | one of the three things below happens      |
  *
- * A failure ends when a comparison no longer finds it. A probe that is not repeated, or cannot run,
- * keeps its failure, until a change that may be the fix *forgives* it.
+ * **A halt ends when no failure stands.** Only three things end a failure:
  *
- * probes/untested.ts decides when a test that has not passed keeps a change from spreading.
+ * 1. **A pass** where it has failed (`afterComparison`, `afterPasses`).
+ * 2. **A revert** of every change that preceded it (`isCauseUndone`). Even then, a fault that is
+ *    still seen stays a failure. For a paused node, a revert in the files is enough (`afterRevertInFiles`).
+ * 3. **An override** that accepts it, after which no comparison lists it.
+ *
+ * Not seen is not cured. A failure stands while its node is paused, silent or too full for a test
+ * pod, and while its pod runs only on other nodes (`findUnseen`, `failedProbesOn`). If its node or
+ * its workload is gone, it still keeps its cause from other nodes, but lets the rollout end. A fault
+ * that does not point at the rollout has no `failedOn`, so pausing its node ends it.
+ *
+ * halt.ts decides which changes pass a halt, and probes/untested.ts when a test that has not passed
+ * keeps a change from spreading.
  */
 
 import { isDeepStrictEqual } from "node:util";
 import { keyOf, severitiesOf } from "../health/faults.ts";
+import { isAvailable, type Workload } from "../health/workloads.ts";
 import type { Failure } from "../model/baseline.ts";
 import {
+  areRestored,
   type Baseline,
+  hasChangedRelease,
   hasEdits,
+  hasInstalled,
+  isHaltStanding,
   type OpenTest,
-  originalValuesIn,
+  originalValuesOf,
   type ProposedChange,
   type RecordedChange,
   type RequiredProbes,
@@ -38,11 +52,23 @@ import {
   type Condition,
   type ConditionType,
   coreProbes,
+  hostnamesIn,
   isProbe,
   type KnownFault,
+  nodeSubject,
   type ProbeType,
 } from "../model/conditions.ts";
+import { hostnamesOf, type NodeSpec } from "../model/declared.ts";
+import { imageIdOf } from "../model/node-state.ts";
+import { stateIdOf } from "../model/skips.ts";
 import type { Regression } from "./compared.ts";
+import {
+  type ClusterHealth,
+  comparedWorkloads,
+  mayBeHidden,
+  type Unseen,
+  workloadCondition,
+} from "./compared.ts";
 
 /** Adds those of these tests that are not open yet. */
 export function openTests(baseline: Baseline, ...tests: readonly OpenTest[]): Baseline {
@@ -113,7 +139,11 @@ export function onlyAwaitsPausedNodes(baseline: Baseline, unpaused: readonly str
 }
 
 /** Selects those of a change's values that no later change of its node has replaced. */
-function remainingOf({ changes }: Baseline, change: RecordedChange, values: readonly string[]) {
+export function remainingOf(
+  { changes }: Baseline,
+  change: RecordedChange,
+  values: readonly string[],
+) {
   const later = changes.slice(changes.indexOf(change) + 1);
   const replaced = new Set(
     later.flatMap((each) => (each.hostname === change.hostname ? each.replaced : [])),
@@ -128,9 +158,9 @@ export function havePassed(baseline: Baseline, values: readonly string[], type: 
 }
 
 /** Selects the values of a change that have to be tested, leaving out those that it restores. */
-export function valuesToTest({ changes }: Baseline, { hostnames, toTest = [] }: ProposedChange) {
-  const original = originalValuesIn(changes.filter((each) => hostnames.includes(each.hostname)));
-  return toTest.filter((value) => !original.includes(value));
+export function valuesToTest(baseline: Baseline, { hostnames, toTest = [] }: ProposedChange) {
+  const original = new Set(hostnames.flatMap((hostname) => originalValuesOf(baseline, hostname)));
+  return toTest.filter((value) => !original.has(value));
 }
 
 /** Lists the values that a node has got from the rollout, and that still lack a test. */
@@ -176,19 +206,145 @@ export function afterPasses(
 // Failures
 
 /** A fault, with what a comparison knows about it. */
-type Found = Condition & Pick<Regression, "isDownWithNode">;
+type Found = Condition &
+  Partial<Pick<Regression, "firstAdvice" | "failedOn" | "isDownWithNode" | "unseen">>;
 
-/** Adds failures, or updates them. */
+/** Adds failures, or updates them. A failure keeps the nodes on which it has failed so far. */
 export function afterFailures(baseline: Baseline, faults: readonly Found[]): Baseline {
   const severities = severitiesOf(faults);
-  const failures = new Map<string, Failure>();
+  const failures = new Map(testsIn(baseline, "failure").map((each) => [each.key, each]));
   for (const found of faults) {
     const key = keyOf(found);
-    const details = { fault: asKnownFault(found), isDownWithNode: found.isDownWithNode };
-    failures.set(key, { kind: "failure", key, severity: severities[key] ?? 0, ...details });
+    if (found.unseen && failures.has(key)) continue;
+    // A release reaches every node, so it may be the cause on any.
+    const mayBeCaused = found.firstAdvice !== "find the cause" || hasChangedRelease(baseline);
+    const places = found.failedOn ?? (mayBeCaused ? hostnamesIn([found]) : []);
+    failures.set(key, {
+      kind: "failure",
+      key,
+      severity: severities[key] ?? 0,
+      fault: asKnownFault(found),
+      failedOn: [...new Set([...(failures.get(key)?.failedOn ?? []), ...places])],
+      isDownWithNode: found.isDownWithNode,
+    });
   }
-  const { open } = closeTests(baseline, (test) => "key" in test && failures.has(test.key));
+  const { open } = closeTests(baseline, ({ kind }) => kind === "failure");
   return { ...baseline, open: [...open, ...failures.values()] };
+}
+
+/** The parts of the baseline that say whether a failure stands. */
+export type Memory = Partial<Pick<Baseline, "open" | "changes" | "releases" | "areReleasesUndone">>;
+
+/**
+ * Whether everything that may have caused a failure has been undone: the changes that preceded it.
+ * A pod that has failed on changed nodes only depends on those. Any other fault may lie between
+ * nodes, or come from a release. An installation cannot be undone.
+ */
+function isCauseUndone(memory: Memory, { key, fault, failedOn }: Failure): boolean {
+  const { changes = [], releases = [], areReleasesUndone } = memory;
+  const isOnChanged = changes.some(({ hostname }) => failedOn.includes(hostname));
+  const isLocal = isOnChanged && (fault?.subject.kind ?? "workload") === "workload";
+  const isSuspect = ({ hostname, earlierRegressions }: RecordedChange) =>
+    !earlierRegressions?.[key] && (!isLocal || failedOn.includes(hostname));
+  const isOnInstalled = changes.some(
+    (each) => each.kind === "install" && failedOn.includes(each.hostname) && isSuspect(each),
+  );
+  const mayBeRelease = !isLocal && !areReleasesUndone && releases.some((each) => !each.followsHalt);
+  return !isOnInstalled && !mayBeRelease && areRestored(changes, isSuspect);
+}
+
+const reasonsUnseen: Record<Exclude<Unseen, "untestable">, string> = {
+  paused: "cannot be checked on a paused node",
+  silent: "cannot be checked on a node that does not answer",
+  gone: "is gone, so nothing shows that the change is harmless",
+  moved: "has no pod there now, so nothing shows that it is cured",
+  unknown: "cannot be checked now",
+};
+
+/** Lists the failures that stand although they are not among the faults that were `found`. */
+export function findUnseen(
+  baseline: Baseline,
+  health: ClusterHealth,
+  found: readonly Condition[],
+): Regression[] {
+  const seen = severitiesOf(found);
+  const failures = [...listRegressions(baseline), ...listUnverified(baseline, health)].filter(
+    (failure) => !(failure.key in seen) && !failure.isDownWithNode,
+  );
+  if (failures.length === 0) return [];
+  const workloads = new Map(
+    comparedWorkloads(baseline, health).map((each) => [keyOf(workloadCondition(each)), each]),
+  );
+  return [...new Map(failures.map((each) => [each.key, each])).values()].flatMap((failure) => {
+    const workload = workloads.get(failure.key);
+    const fault =
+      failure.fault ??
+      (workload && { ...asKnownFault(workloadCondition(workload)), count: failure.severity });
+    const unseen = fault && whyUnseen(baseline, health, { ...failure, fault }, workload);
+    if (!fault || !unseen || isCauseUndone(baseline, failure)) return [];
+    const { failedOn } = failure;
+    const place = failedOn.length > 0 ? ` on ${failedOn.join(", ")}` : "";
+    const message = `${describeSubject(fault)} has failed${place} in this rollout, and ${reasonsUnseen[unseen]}`;
+    const places = { failedOn, hostnames: failedOn };
+    return {
+      ...fault,
+      ...places,
+      reason: "NotSeen",
+      message,
+      unseen,
+      firstAdvice: "go back",
+    };
+  });
+}
+
+function describeSubject({ subject: { kind, name, part }, type }: KnownFault): string {
+  if (type === "ChangeVerified") return "its change";
+  return kind === "node" ? `the check ${part ?? type}` : [name, part].filter(Boolean).join(" ");
+}
+
+/** Says what hides a failure from a comparison that has not found it. Undefined if it is cured. */
+function whyUnseen(
+  baseline: Baseline,
+  health: ClusterHealth,
+  { fault, failedOn }: Failure & { fault: KnownFault },
+  workload: Workload | undefined,
+): keyof typeof reasonsUnseen | undefined {
+  // A volume that is detached has no state. Outside a halt, it may only have been catching up.
+  if (fault.subject.kind === "storage")
+    return isHaltStanding(baseline) && mayBeHidden(fault, health) ? "unknown" : undefined;
+  if (failedOn.length === 0) return undefined;
+  if (failedOn.some((hostname) => health.paused?.includes(hostname))) return "paused";
+  if (failedOn.every((hostname) => !health.joined.includes(hostname))) return "gone";
+  if (fault.type !== "ReplicasAvailable") return mayBeHidden(fault, health) ? "silent" : undefined;
+  if (!workload) return "gone";
+
+  // A workload has passed where it has failed, or on a node that has got the same changes.
+  const valuesOn = (hostname: string) =>
+    baseline.changes.flatMap((each) =>
+      each.hostname === hostname ? remainingOf(baseline, each, each.set) : [],
+    );
+  const isLike = (place: string, node: string) =>
+    node === place ||
+    (!hasInstalled(baseline, place) &&
+      new Set(valuesOn(place)).isSubsetOf(new Set(valuesOn(node))));
+  const hasPassed = workload.pods.some(
+    (pod) => isAvailable(pod) && failedOn.some((place) => isLike(place, pod.hostname ?? "")),
+  );
+  return hasPassed ? undefined : "moved";
+}
+
+/** Lists, as failures, the absent nodes that have failed their verification. */
+function listUnverified(baseline: Baseline, { joined }: ClusterHealth): Failure[] {
+  return testsIn(baseline, "verification")
+    .filter(({ hostname }) => !joined.includes(hostname))
+    .map((test) => {
+      const fault = {
+        subject: nodeSubject(test),
+        type: "ChangeVerified",
+        status: "False",
+      } as const;
+      return { kind: "failure", key: keyOf(fault), severity: 1, fault, failedOn: [test.hostname] };
+    });
 }
 
 export function findFailure(baseline: Pick<Baseline, "open">, fault: KnownFault) {
@@ -199,11 +355,14 @@ export function findFailure(baseline: Pick<Baseline, "open">, fault: KnownFault)
 export const isFailedProbe = (test: OpenTest): test is Failure & { fault: KnownFault } =>
   test.kind === "failure" && test.fault !== undefined && isProbe(test.fault);
 
-/** Lists the probes whose failure stands on a node, by default on any node. */
-export const failedProbesOn = (baseline: Partial<Baseline> | undefined, hostname?: string) =>
-  (baseline?.open ?? [])
+/** Lists the probes that count as failed while they cannot run on a node, by default on any node. */
+export const failedProbesOn = (memory: Memory = {}, hostname?: string) =>
+  (memory.open ?? [])
     .filter(isFailedProbe)
-    .flatMap(({ fault }) => (!hostname || fault.subject.name === hostname ? fault.type : []));
+    // A test pod that could not run has shown nothing that would have to be cured.
+    .filter(({ fault, failedOn }) => fault.status === "False" || failedOn.length > 0)
+    .filter(({ fault }) => !hostname || fault.subject.name === hostname)
+    .flatMap((failure) => (isCauseUndone(memory, failure) ? [] : failure.fault.type));
 
 /** Whether a failure is that of a probe which is not among these. */
 const isOtherProbe = (probes: RequiredProbes | undefined, test: OpenTest) =>
@@ -219,24 +378,66 @@ export const regressionsIn = (baseline: Baseline): Severities =>
 
 /** What one comparison with the baseline has seen. */
 export interface Comparison {
-  /** The regressions that the user does not accept. */
+  /** The regressions that the user does not accept, including those of `findUnseen`. */
   readonly found: readonly Found[];
   /** The required probes that were due. */
   readonly probed?: RequiredProbes;
   readonly passes?: readonly Probed[];
+  /** The nodes that were read, and whose last change has passed verification. */
+  readonly verified?: readonly string[];
 }
 
-/** Replaces the failures with those that a comparison has found, or has not looked for. */
+/** Ends the failures that a comparison has looked for and has not found, and adds those that it has. */
 export function afterComparison(baseline: Baseline, comparison: Comparison): Baseline {
-  const { found, probed, passes = [] } = comparison;
-  const hasEnded = (test: OpenTest) => test.kind === "failure" && !isOtherProbe(probed, test);
+  const { found, probed, passes = [], verified = [] } = comparison;
+  const standing = severitiesOf(found);
+  const hasEnded = (test: OpenTest) =>
+    test.kind === "failure"
+      ? !(test.key in standing) && !isOtherProbe(probed, test)
+      : test.kind === "verification" && verified.includes(test.hostname);
   const next = afterFailures(closeTests(afterPasses(baseline, passes), hasEnded), found);
   return found.some(isProbe) ? openTests(next, { kind: "all probes" }) : next;
 }
 
-/** Ends the failures of the probes on these nodes, by default on all. */
-export const forgive = (baseline: Baseline, hostnames?: readonly string[]): Baseline =>
-  closeTests(
-    baseline,
-    (test) => isFailedProbe(test) && hostnames?.includes(test.fault.subject.name) !== false,
+/** Ends the failures of the probes whose cause has been undone. The probes run again if they are due. */
+export const withoutUndoneFailures = (baseline: Baseline): Baseline =>
+  closeTests(baseline, (test) => isFailedProbe(test) && isCauseUndone(baseline, test));
+
+/** Whether a test waits for a node that is not among these. */
+const awaitsOtherNode = (test: OpenTest, hostnames: readonly string[]): boolean =>
+  test.kind === "failure"
+    ? test.failedOn.some((hostname) => !hostnames.includes(hostname))
+    : test.kind === "verification" && !hostnames.includes(test.hostname);
+
+export const awaitsAbsentNode = ({ open }: Baseline, present: readonly string[]): boolean =>
+  open.some((test) => awaitsOtherNode(test, present));
+
+/**
+ * Ends the failures of the paused nodes if the whole rollout has been reverted: on the other nodes,
+ * and for the paused ones in the files. Their undo is an ordinary edit when they return.
+ */
+export function afterRevertInFiles(baseline: Baseline, declared: readonly NodeSpec[]): Baseline {
+  if (!declared.some(({ paused }) => paused)) return baseline;
+  const isDeclaredAsBefore = (node: NodeSpec, change: RecordedChange) => {
+    const first = baseline.changes.find(
+      (each) => each.hostname === node.hostname && each.kind === change.kind,
+    );
+    return change.kind === "upgrade"
+      ? first?.replaced.includes(imageIdOf(node))
+      : first?.previousConfigId === stateIdOf(node.machineConfig);
+  };
+  const changes = baseline.changes.filter(
+    (change) =>
+      !declared.some(
+        (node) =>
+          node.paused && node.hostname === change.hostname && isDeclaredAsBefore(node, change),
+      ),
   );
+  const present = hostnamesOf(declared.filter(({ paused }) => !paused));
+  return closeTests(baseline, (test) => {
+    if (!awaitsOtherNode(test, present)) return false;
+    return test.kind === "failure"
+      ? isCauseUndone({ ...baseline, changes }, test)
+      : areRestored(changes, () => true);
+  });
+}

@@ -23,7 +23,13 @@ import {
   workloadIdOf,
   workloadsIn,
 } from "../health/workloads.ts";
-import { awaitsConfig, type Baseline, changedNodesIn, releasesIn } from "../model/baseline.ts";
+import {
+  awaitsConfig,
+  type Baseline,
+  changedNodesIn,
+  hasInstalled,
+  releasesIn,
+} from "../model/baseline.ts";
 import {
   type Condition,
   conditionId,
@@ -40,6 +46,7 @@ import {
   type Regression,
   workloadCondition,
 } from "./compared.ts";
+import { findUnseen } from "./open-tests.ts";
 import {
   asRegression,
   excusedPodsOf,
@@ -54,7 +61,8 @@ export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice 
   regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "find the cause";
 
 /**
- * Compares the cluster's health with the baseline, and returns the regressions.
+ * Compares the cluster's health with the baseline, and returns the regressions. They include the
+ * earlier failures that it cannot see to be cured.
  *
  * @param options.allow - The names of the faults that the user accepts.
  * @param options.isLast - Whether this is the rollout's last comparison, so that no node is still
@@ -71,7 +79,12 @@ export function findRegressions(
   const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) =>
     asRegression(baseline, health, workload),
   );
-  return withoutAllowed([...faults, ...workloads], options.allow);
+  const found = [...faults, ...workloads];
+  // What is gone only keeps its cause from spreading, and nothing spreads after the last change.
+  const unseen = findUnseen(baseline, health, found).filter(
+    (each) => !options.isLast || each.unseen !== "gone",
+  );
+  return withoutAllowed([...found, ...unseen], options.allow);
 }
 
 /** The regressions of the nodes, the control plane and storage. */
@@ -80,6 +93,9 @@ function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
     if (hostname === undefined) return true;
+    // A new node's own verification warns of its lesser faults, which its peers may have too.
+    const isNew = hasInstalled(baseline, hostname) && !baseline.joined.includes(hostname);
+    if (isNew && !isEssential(fault)) return false;
     // Only for a rollout that was begun by version 0.8 or older.
     const isExpected = !isLast && awaitsConfig(baseline, hostname) && mayAwaitConfig(fault);
     return compared.includes(hostname) && !isExpected;

@@ -20,6 +20,7 @@ import {
   changedNodesIn,
   failingIn,
   hasClusterWideChange,
+  hasWorked,
   isReverted,
   type KnownWorkload,
   releasesIn,
@@ -31,6 +32,7 @@ import {
   comparedWorkloads,
   isOn,
   type Regression,
+  withRevivedNodes,
   workloadCondition,
 } from "./compared.ts";
 import { findFailure } from "./open-tests.ts";
@@ -45,8 +47,9 @@ export function findRegressedWorkloads(
   health: ClusterHealth,
   releases: readonly string[] = [],
 ): Workload[] {
+  const expected = withRevivedNodes(baseline, health).workloads;
   return comparedWorkloads(baseline, health).filter((workload) => {
-    const before = baseline.workloads[workloadIdOf(workload)];
+    const before = expected[workloadIdOf(workload)];
     // An autoscaler may take an app to zero because the app has stopped working.
     if (workload.desired === 0) return !!failureOf(baseline, workload) && !isReverted(baseline);
 
@@ -192,7 +195,9 @@ export function asRegression(
 ): Regression {
   const down = workload.pods.filter((pod) => !isAvailable(pod));
   const before = baseline.workloads[workloadIdOf(workload)];
-  const failedBefore = failingIn({ lacking: excusedPodsOf(before, ["recovered"]) });
+  const failedBefore = failingIn({ lacking: excusedPodsOf(before, ["recovered"]) }).filter(
+    (id) => hasWorked(baseline, id) || !changedNodesIn(baseline).includes(id),
+  );
   const newlyDown = down.filter(
     ({ id, hostname }) => hostname !== undefined && !failedBefore.includes(id),
   );
@@ -223,6 +228,10 @@ export function asRegression(
     message: fault.message + doubt,
     firstAdvice: pointsAtRollout || isOfChangedRelease ? "go back" : "find the cause",
     hostnames: down.flatMap(({ hostname }) => hostname ?? []),
+    // A pod that is starting or terminating may leave its node without ever having failed there.
+    failedOn: pointsAtRollout
+      ? newlyDown.filter(hasFailed).flatMap(({ hostname }) => hostname ?? [])
+      : [],
     remaining: Math.max(0, workload.unavailable - betweenCrashes.length),
     startingSince: areStarting ? Math.min(...starts) : undefined,
     hasUnscheduledPod: down.some(({ state }) => state === "unscheduled"),

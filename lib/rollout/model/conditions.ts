@@ -86,6 +86,8 @@ export type ConditionType =
   | StorageConditionType
   // Only for the gates and installations:
   | "Configured" | "Installed"
+  // Only for a halt, which an absent node holds if its change has failed verification:
+  | "ChangeVerified"
   // Only among a node's required probes, where it limits `NamesResolve` to full names:
   | "LacksShortNames"
   // Only for `phoebe status`:

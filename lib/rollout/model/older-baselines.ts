@@ -46,12 +46,16 @@ export function toNewestFormat(packed: unknown): unknown {
   if (!(Number(valueAt(stored, "format")) < 8)) return stored;
   const { data } = olderSchema.safeParse(stored);
   if (!data) return undefined;
+  const halt = data.format < 4 ? haltOf(data) : data.halt;
+  const halted = strings.safeParse(valueAt(halt, "nodes")).data ?? [];
+  const changed = halted.filter((name) => data.changes.some((each) => each.hostname === name));
+  const verifications = changed.map((hostname) => ({ kind: "verification", hostname }));
   return {
     ...data,
     // Talos's manifests reach every node, which any list of releases says, even an empty one.
     releases: data.releases ?? (data.manifests?.wereApplied ? [] : undefined),
-    halt: data.format < 4 ? haltOf(data) : data.halt,
-    open: [...testsOf(data), ...failuresOf(data)],
+    halt,
+    open: [...testsOf(data), ...verifications, ...failuresOf(data, changed)],
     testedValues: data.evidence?.passed,
   };
 }
@@ -88,22 +92,38 @@ function testsOf({ evidence, changes, releases = [], manifests, awaitsProbes }: 
   ];
 }
 
-/** Merges the two lists of failures. A regression has only a key, by which a probe is recognized. */
-function failuresOf({ joined, changes, evidence, regressions, downWithNodes }: Older): object[] {
+/**
+ * Merges the two lists of failures. A regression has only a key, by which those of probes and of a
+ * Node's readiness are recognized. Any other counts as having failed on the halt's changed nodes.
+ */
+function failuresOf(older: Older, halted: readonly string[]): object[] {
+  const { joined, changes, evidence, regressions, downWithNodes } = older;
   const failures = new Map<string, object>();
+  for (const [key, severity] of Object.entries(regressions))
+    failures.set(key, { severity, failedOn: halted, isDownWithNode: downWithNodes?.includes(key) });
+
   const failed = evidence?.failed ?? {};
   const hostnames = [...joined, ...changes.map((each) => each.hostname), ...Object.keys(failed)];
-  for (const [key, severity] of Object.entries(regressions))
-    failures.set(key, { severity, isDownWithNode: downWithNodes?.includes(key) });
-  for (const hostname of new Set(hostnames))
-    for (const type of allProbes) {
-      const subject = nodeSubject({ hostname }, probeNames[type]);
-      const text = JSON.stringify(["node", hostname, subject.part, ""]);
-      const key = hash("sha256", text, "base64url").slice(0, 12);
+  for (const hostname of new Set(hostnames)) {
+    // A node that does not even answer has a fault of its own, and may be paused.
+    const isSilent = keyOf(hostname, undefined, "Reachable") in regressions;
+    const faults = [
+      ...allProbes.map((type) => ({ type, part: probeNames[type], keyType: "" })),
+      { type: "NodeReady", part: undefined, keyType: "NodeReady" },
+    ];
+    for (const { type, part, keyType } of faults) {
+      const key = keyOf(hostname, part, keyType);
       const severity = failed[hostname]?.includes(type) ? 1 : regressions[key];
       if (severity === undefined) continue;
-      const status = severity < 1 ? "Unknown" : "False";
-      failures.set(key, { severity, fault: { subject, type, status } });
+      const fault = { subject: nodeSubject({ hostname }, part), type, status: statusOf(severity) };
+      failures.set(key, { severity, fault, failedOn: isSilent ? [] : [hostname] });
     }
+  }
   return [...failures].map(([key, failure]) => ({ kind: "failure", key, ...failure }));
 }
+
+const statusOf = (severity: number) => (severity < 1 ? "Unknown" : "False");
+
+/** The key of a node's fault, as those formats have computed it. */
+const keyOf = (hostname: string, part: string | undefined, type: string) =>
+  hash("sha256", JSON.stringify(["node", hostname, part, type]), "base64url").slice(0, 12);

@@ -16,7 +16,7 @@ import { isMinorDowngrade } from "../../util/versions.ts";
 import { findBlame } from "../halt/blame.ts";
 import { spreadsCause } from "../halt/halt.ts";
 import { findUndoneChange, replacedValuesOf } from "../halt/reverts.ts";
-import { haltedNodesIn, hasHalted, hasUpgraded } from "../model/baseline.ts";
+import { haltedNodesIn, hasHalted, hasNewImage, hasUpgraded } from "../model/baseline.ts";
 import { isFailing, mayFailToBoot, renderingFaultsIn } from "../model/conditions.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { hasRebooted, imageIdOf, isUnverified, pendingChangeOf } from "../model/node-state.ts";
@@ -180,11 +180,11 @@ function planRecovery(situation: Situation, config: string): Stage[] {
  */
 function needsImageFirst(situation: Situation): boolean {
   const { node, machine, kubeNode, baseline } = situation;
-  const hasNewImage = baseline?.changes.some(
+  const runsNewImage = baseline?.changes.some(
     ({ hostname, kind, replaced }) =>
       hostname === node.hostname && kind === "upgrade" && !replaced.includes(imageIdOf(machine)),
   );
-  if (hasNewImage) return true;
+  if (runsNewImage) return true;
   if (!isUnverified(kubeNode) || pendingChangeOf(kubeNode)?.kind === "config") return false;
   // If a node has faults and has not rebooted, the upgrade is not their cause: try the config.
   return hasRebooted(kubeNode) || observedFaultsOf(node, situation).length === 0;
@@ -214,7 +214,7 @@ function planFixes(situation: Situation, config: string): Stage[] {
     (isUpgraded || isNextToUpgrade);
   if (!needsBoth && !haltedNodesIn(baseline).includes(node.hostname)) return [];
   // Apart from that case, another image is only a fix if the rollout has changed this node's image.
-  const replacesImage = upgrade && (needsBoth || isUpgraded);
+  const replacesImage = upgrade && (needsBoth || hasNewImage(baseline, node.hostname));
   return replacesImage ? [imageRepair(active), ...configFix] : configFix;
 }
 

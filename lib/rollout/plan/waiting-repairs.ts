@@ -3,9 +3,12 @@
 import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
 import { findSignsOfHarm } from "../halt/blame.ts";
 import { classifyChange } from "../halt/halt.ts";
+import { isFailedProbe } from "../halt/open-tests.ts";
 import { findRegressions } from "../halt/regressions.ts";
 import { replacedValuesOf } from "../halt/reverts.ts";
 import { baselineFor } from "../halt/take-baseline.ts";
+import { withoutTransitional } from "../health/between-nodes.ts";
+import { withoutAllowed } from "../health/faults.ts";
 import type { ProposedChange } from "../model/baseline.ts";
 import { imageIdOf } from "../model/node-state.ts";
 import { baselineIn, mayHaveJoined, type Observed } from "../observe/observe.ts";
@@ -31,7 +34,14 @@ export function findWaitingRepairs(
   const [baseline, health] = [baselineIn(observed), workFacts?.health];
   if (!baseline || !health) return { last: [], blamed: [] };
   const allow = allowedNamesOf(sources);
-  const regressions = findRegressions(baselineFor(baseline, health), health, { allow });
+  // A plan runs no probes, so it goes by their last results.
+  const failedProbes = baseline.open
+    .filter(isFailedProbe)
+    .map(({ fault }) => ({ ...fault, reason: "", message: "" }));
+  const regressions = [
+    ...findRegressions(baselineFor(baseline, health), health, { allow }),
+    ...withoutAllowed(withoutTransitional(failedProbes, allow), allow),
+  ];
   if (regressions.length === 0) return { last: [], blamed: [] };
 
   const last: string[] = [];

@@ -19,6 +19,8 @@ const restartSeconds = 15;
 export interface EarlierResults {
   readonly required?: readonly ConditionType[];
   readonly failed?: FailedProbes;
+  /** Whether to try the optional probes again, because that was long ago. */
+  readonly triesOptional?: boolean;
 }
 
 /**
@@ -31,13 +33,14 @@ export interface EarlierResults {
 export async function tryProbes(
   context: Context,
   probed: ProbedNode,
-  { required = [], failed = {} }: EarlierResults,
+  { required = [], failed = {}, triesOptional }: EarlierResults,
 ): Promise<ProbeResult[]> {
   const unknown = allProbes.filter(
     (type) => !required.includes(type) && isWorthTrying(type, failed),
   );
   // An optional probe's failure is not recorded, so any earlier pass shows that it has been tried.
-  const types = required.length > 0 ? unknown.filter((type) => !isOptional(type)) : unknown;
+  const types =
+    required.length > 0 && !triesOptional ? unknown.filter((type) => !isOptional(type)) : unknown;
   let results = await runProbes(context, probed, types);
   let previous: readonly ProbeResult[] = [];
   const reasonOf = (result: ProbeResult) => `${result.type} ${toCondition(result).reason}`;

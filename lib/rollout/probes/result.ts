@@ -13,6 +13,8 @@ interface Details {
   readonly quoted?: string;
   /** Whether the probe could not run, while its earlier failure stands (halt/open-tests.ts). */
   readonly hasFailedBefore?: boolean;
+  /** For the pod network: the hostname of the node that was not reached. */
+  readonly partner?: string;
 }
 
 /** Why a probe has not passed. */
@@ -28,7 +30,9 @@ export type Problem = Details & (
   | { kind: "no-partner" }                   // No other node has room for the pod that it calls.
 );
 export const passed = { kind: "passed" } as const;
-export type Outcome = typeof passed | Problem;
+/** `unreached` are the nodes besides its partners that a node's pods have not reached. */
+type Pass = typeof passed & { readonly unreached?: readonly string[] };
+export type Outcome = Pass | Problem;
 export const failed = (reason: string, message: string, error?: string) =>
   ({ kind: "failed", reason, message, error }) as const;
 

@@ -23,7 +23,7 @@ export interface StopNode {
 }
 
 /** What a rollout can do to a node. `upgrade` is a Talos upgrade, as everywhere in the code. */
-export const changeKinds = ["upgrade", "kubernetes", "config", "reboot"] as const;
+export const changeKinds = ["upgrade", "kubernetes", "config", "reboot", "install"] as const;
 
 /** The part of a `RecordedChange` (model/baseline.ts) that a stop shows. */
 export interface NodeChanged {

@@ -346,7 +346,7 @@ describe("a halt", () => {
     expect(await previewText(sim)).toContain("PHOEBE_ALLOW allows daemonset/apps/agent=5");
   });
 
-  test("ends when the damaged node is paused", async () => {
+  test("ends when the damaged node is paused, and its edit is undone in the files", async () => {
     const { sim } = await haltedAtW1();
     sim.stack.node("w1").paused = true;
     sim.stack.revert("breakPods");

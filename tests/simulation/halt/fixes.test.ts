@@ -4,10 +4,12 @@
  */
 
 import { describe, expect, test } from "vitest";
+import { whileNodesDiffer } from "../../../lib/config/overrides.ts";
 import { formatPlan } from "../../../lib/rollout/format/plan.ts";
 import type { Machine } from "../model/machine.ts";
 import { charts } from "../model/releases.ts";
 import { type Setup, Simulation } from "../simulation.ts";
+import { converge } from "../support/helpers.ts";
 import { recordUp } from "../support/record-up.ts";
 import { addReleases, declareChart } from "../support/releases.ts";
 import { otherSchematic } from "../support/stack.ts";
@@ -179,7 +181,7 @@ describe("a release's halt", () => {
     await expectStop(sim, "release-not-ready");
     expect(await previewOf(sim)).toContain("until the halt has ended: the edit of apps/dns.");
     sim.stack.patch("sysctl");
-    await expectStop(sim, "release-not-ready");
+    await expectStop(sim);
     sim.stack.patch("kubelet");
     await expectSuccess(sim);
   });
@@ -225,10 +227,12 @@ describe("a release's halt", () => {
     await expectStop(sim);
   });
 
-  test("ends with a patch that only helps once all nodes have it", async () => {
+  test("ends with a patch that only helps once all nodes have it, if the user says so", async () => {
     const sim = await withDeadNetwork();
     sim.stack.patch("kubelet");
-    await expectSuccess(sim);
+    expect((await expectStop(sim)).error).toContain(whileNodesDiffer);
+    expect(nodesWith(sim, isPatched)).toEqual(["c1"]);
+    await converge(sim, { allow: [whileNodesDiffer] });
   });
 
   test.each([

@@ -2,15 +2,19 @@
  * phoebe is updated between two runs. The first run only brings the machines into their state. What
  * it has stored is then replaced with the frozen fixtures of an earlier version (tests/formats/).
  */
+
 import { describe, expect, test } from "vitest";
+import { whileNodesDiffer } from "../../../lib/config/overrides.ts";
 import { readFixture } from "../../formats/formats.ts";
 import halts from "../../formats/halts-of-0.3.0.json" with { type: "json" };
 import recent from "../../formats/stored-by-0.8.0.json" with { type: "json" };
+import latest from "../../formats/stored-by-0.9.0.json" with { type: "json" };
 import type { Machine } from "../model/machine.ts";
 import type { Json } from "../model/machine-config.ts";
 import type { App } from "../model/pod.ts";
 import { charts } from "../model/releases.ts";
 import type { Simulation } from "../simulation.ts";
+import { halts as causes, haltBy } from "../support/halts.ts";
 import {
   converge,
   disruptionsOf,
@@ -167,7 +171,8 @@ describe.each(storedHalts)("a halt that version $version has stored: $name", ({ 
   test("ends with a fix", async () => {
     const { sim } = await halted();
     sim.stack.patch("kubelet");
-    await converge(sim);
+    // That fix only works once all nodes have it.
+    await converge(sim, { allow: name === "releaseWithoutNetwork" ? [whileNodesDiffer] : [] });
     expect(sim.cluster.baseline).toBeUndefined();
   });
 
@@ -175,6 +180,35 @@ describe.each(storedHalts)("a halt that version $version has stored: $name", ({ 
     const { sim, revert } = await halted();
     revert();
     await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+});
+
+describe.each(Object.entries(causes))("a halt that version 0.9.0 has stored: %s", (name, cause) => {
+  async function halted() {
+    const { sim, undo } = await haltBy(cause);
+    storeAll(sim, (latest as Json)[name]);
+    return { sim, undo };
+  }
+
+  test("still holds", async () => {
+    const { sim } = await halted();
+    expect((await sim.preview()).shown.halt).toBeDefined();
+    expect(await sim.up()).toMatchObject({ outcome: "failed", changes: [] });
+  });
+
+  if ("hide" in cause)
+    test("holds while its fault cannot be seen", async () => {
+      const { sim } = await halted();
+      cause.hide(sim);
+      sim.wait(600);
+      expectStopped(await sim.up(), ["halted"]);
+    });
+
+  test("ends with a revert", async () => {
+    const { sim, undo } = await halted();
+    undo();
+    await converge(sim, { allow: ["downgrade/v1.14.2", "downgrade/v1.35.2"] });
     expect(sim.cluster.baseline).toBeUndefined();
   });
 });

@@ -1,12 +1,13 @@
 /**
  * The oracle's rules for guarantee 15. A regression is a part of the model that was healthy when
- * the rollout began, and is broken now. Only a pod that a bad update by Flux has broken is none.
+ * the rollout began, or a pod that was when a later run began, and is broken now.
+ * Only a pod that a bad update by Flux has broken is none.
  * Damage on a paused node counts too. The rules know nothing of phoebe's baseline.
  */
 
 import { allowedSizeOf } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
-import { HiddenFaults } from "./hidden-faults.ts";
+import { HiddenFaults, waivesTests } from "./hidden-faults.ts";
 import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
 import { type Part, Parts } from "./parts.ts";
@@ -16,6 +17,9 @@ import { Skips } from "./skips.ts";
 
 /** A regression this recent is no violation: it may have followed phoebe's last comparison. */
 const graceSeconds = 15;
+
+/** After this time, a pod that has crashed counts as working again. */
+const provenSeconds = 3600;
 
 /** What a node runs: its image, and the value of each setting by its path. */
 type Things = ReadonlyMap<string, string>;
@@ -105,6 +109,7 @@ export class Damage {
     );
     const steps = [step, ...later];
     const mayPass = (each: Step) => this.#goesBack(machine, each) || this.#mayFix(change, each);
+    if (!known && !steps.some((each) => this.#goesBack(machine, each))) this.#addWhatWorks(change);
     this.#judge(
       change,
       steps.some(mayPass),
@@ -183,6 +188,7 @@ export class Damage {
     for (const { hostname } of machines.filter((each) => partitions.lacksDns(each)))
       if (this.#rollout && allowedSizeOf(run, `node/${hostname}/cluster-dns`) === 0)
         this.#report(`network: the run succeeds although ${hostname} is cut off from DNS`);
+    this.#judgePairs(run);
     this.#rollout = undefined;
   }
 
@@ -213,6 +219,21 @@ export class Damage {
       this.#report(`undo: the run stops before it reaches ${hostname}`);
   }
 
+  /** Reports two nodes whose pods the rollout has cut off from each other. */
+  #judgePairs(run: Run): void {
+    const { machines, partitions } = this.#cluster;
+    const [first] = this.#rollout?.changes ?? [];
+    if (!first || partitions.inEffectSince < first.at || waivesTests(run)) return;
+    const tested = machines.filter(
+      ({ hostname }) =>
+        run.declared.nodes.some((node) => node.hostname === hostname && !node.paused) &&
+        allowedSizeOf(run, `node/${hostname}/pod-network`) === 0,
+    );
+    for (const a of tested)
+      for (const b of tested.filter((each) => partitions.hits("traffic", each, [a])))
+        this.#report(`network: the run succeeds although ${a.hostname} cannot reach ${b.hostname}`);
+  }
+
   /** A new or restored cluster has no unfinished rollout. */
   onBootstrap(): void {
     this.#rollout = undefined;
@@ -239,6 +260,19 @@ export class Damage {
       (this.#parts.all.every(isKnownHealthy) ? "watched" : "already unhealthy");
     this.coverage[key] = (this.coverage[key] ?? 0) + 1;
     return change;
+  }
+
+  /** Watches the pods that have long worked when a run goes on with the rollout. */
+  #addWhatWorks(change: Change): void {
+    const { run } = change.process;
+    const healthy = this.#rollout?.healthy;
+    if (!healthy || this.#findException(change) || run.confirmedRemoval) return;
+    const isWatched = ({ machine }: Part) =>
+      !machine || [...healthy].some((part) => part.name === machine.hostname);
+    const hasPaused = run.declared.nodes.some(({ paused }) => paused);
+    for (const part of hasPaused ? [] : (this.#healthyAtStart.get(run) ?? []))
+      if (part.app && part.healthySince + provenSeconds < run.startedAt && isWatched(part))
+        healthy.add(part);
   }
 
   /** The documented exceptions to guarantee 15. */

@@ -458,12 +458,14 @@ test("the edit is not blamed for a workload that was already failing", async () 
   expect(summary).toContain("1. Repair these workloads. They were failing before");
 });
 
-test("a release that is removed while it is unverified causes a warning", async () => {
+test("a release that is removed while it is unverified has to work, or be deleted", async () => {
   const { sim, servers, cilium, dns } = await clusterWithReleases();
   dns.edit = () => Object.assign(servers, { version: 2, badVersion: 2 });
   await expectStop(sim, "release-not-ready", "CrashLoopBackOff");
   sim.stack.releases = [cilium];
-  expect((await expectSuccess(sim)).summary).toContain("apps/dns: its pods were not verified");
+  expect((await sim.up()).error).toContain("helm uninstall -n apps dns");
+  Object.assign(servers, { release: undefined, replicas: 0 });
+  await expectSuccess(sim);
 });
 
 describe("pods that are Ready again after a crash", () => {

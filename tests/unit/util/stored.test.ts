@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { fromState } from "../../../lib/steps/stored.ts";
 import { fromStored, type StoredFormat, toStored } from "../../../lib/util/stored.ts";
 import { type FormatName, formats, listFields, readFixture } from "../../formats/formats.ts";
+import halts from "../../formats/stored-by-0.9.0.json" with { type: "json" };
 
 const place = { name: "The data", ifDamaged: "Delete it." };
 
@@ -97,6 +98,38 @@ describe("the halt in a baseline of format 3", () => {
 
   test.each([null, "", [7]])("is damaged if its list is %j", (haltedOn) => {
     expect(() => read({ haltedOn })).toThrow("is damaged");
+  });
+});
+
+describe("a baseline of format 7", () => {
+  const { fix } = readFixture("baseline", 7).samples;
+  const openIn = (stored: object) => fromStored(formats.baseline, stored, place).open;
+
+  test("keeps each of its tests, in one list", () => {
+    const releases = [{ name: "apps/dns", templates: [] }];
+    const manifests = { hostname: "c1", digests: {}, isDue: true };
+    const tests = openIn({ ...fix, releases, manifests, awaitsProbes: true });
+    expect(new Set(tests.map(({ kind }) => kind))).toEqual(
+      new Set([
+        "probe",
+        "values",
+        "workloads",
+        "manifests",
+        "all probes",
+        "verification",
+        "failure",
+      ]),
+    );
+  });
+
+  test("keeps a probe's failure that is only among its regressions", () => {
+    expect(halts.probeOfOtherNode.baseline.evidence.failed).toEqual({});
+    expect(openIn(halts.probeOfOtherNode.baseline)).toContainEqual(
+      expect.objectContaining({
+        fault: expect.objectContaining({ type: "EgressWorks" }),
+        failedOn: ["w2"],
+      }),
+    );
   });
 });
 

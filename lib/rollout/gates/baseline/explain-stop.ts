@@ -25,12 +25,13 @@ import {
   type Baseline,
   type ChangedRelease,
   findRelease,
+  hasInstalled,
   isReverted,
   suspectReleasesIn,
 } from "../../model/baseline.ts";
 import { conditionId, hostnamesIn } from "../../model/conditions.ts";
 import { allowedIn, type Context, type ReadContext } from "../../model/context.ts";
-import { type NodeRef, nameOf } from "../../model/declared.ts";
+import { hostnamesOf, type NodeRef, nameOf } from "../../model/declared.ts";
 import { findNode, hostnameOfNode } from "../../model/node-names.ts";
 import { isUnverified } from "../../model/node-state.ts";
 import { orUnknown } from "../../model/wait.ts";
@@ -51,6 +52,7 @@ import type { Remedy } from "../../stop/remedy.ts";
 import { type NodeChanged, type Stop, withRemedies } from "../../stop/stop.ts";
 import { adviseOnUndeclared, withAbsentNodes } from "../absent-nodes.ts";
 import { readFailedCopies, uncordonRemedies } from "../storage.ts";
+import { recordFailures } from "./write.ts";
 
 /** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
 interface RolloutSoFar {
@@ -113,11 +115,32 @@ export async function haltError(
   const situation = haltSituationOf(regressions, changed);
   for (const { hostname } of situation.nodes ?? []) context.report({ type: "damaged", hostname });
 
+  // A pod that has not started by now has failed too.
+  const overdue = regressions.filter(
+    (each) =>
+      each.firstAdvice === "go back" &&
+      each.subject.kind === "workload" &&
+      found.some(
+        ({ subject, startingSince }) => subject === each.subject && startingSince !== undefined,
+      ),
+  );
+  const changedOnly = ({ hostnames = [] }: Regression) =>
+    hostnames.filter((it) => hostnamesOf(changed).includes(it));
+  await recordFailures(
+    context,
+    overdue.map((each) => ({ ...each, failedOn: changedOnly(each) })),
+  );
+
   const listed = hostnamesIn(regressions.slice(0, maxListed));
   const affected = peers.filter(({ hostname }) => listed.includes(hostname));
   const unverified = peers.filter((node) => isUnverified(findNode(kubeNodes, node)));
   // A revert may not have reached an unverified node.
-  const hasGoneBack = baseline !== undefined && isReverted(baseline) && unverified.length === 0;
+  // Nor does it take back what a node was installed with.
+  const hasGoneBack =
+    baseline !== undefined &&
+    isReverted(baseline) &&
+    unverified.length === 0 &&
+    !situation.nodes?.some(({ hostname }) => hasInstalled(baseline, hostname));
   const stop = {
     ...situation,
     about: abbreviate(suspectReleasesIn(baseline)),
@@ -267,6 +290,7 @@ async function reportDamage(
   });
   for (const hostname of new Set(damage.flatMap(({ hostnames }) => hostnames)))
     context.report({ type: "damaged", hostname });
+  await recordFailures(context, damage);
   return damage;
 }
 

@@ -5,7 +5,6 @@
 
 import { mayBePermanent } from "../../../config/overrides.ts";
 import {
-  afterFailures,
   afterPasses,
   coreTests,
   listMissingTests,
@@ -27,13 +26,13 @@ import {
   releasesIn,
 } from "../../model/baseline.ts";
 import type { ConditionType, ProbeType } from "../../model/conditions.ts";
-import { type Condition, coreProbes } from "../../model/conditions.ts";
+import { coreProbes } from "../../model/conditions.ts";
 import { allowedIn, type Context } from "../../model/context.ts";
 import { type NodeRef, nameOf } from "../../model/declared.ts";
 import { warn } from "../../model/events.ts";
 import { imageIdOf } from "../../model/node-state.ts";
 import { retryIfAny, sleep, waitUpTo } from "../../model/wait.ts";
-import { tryApi, withApi } from "../../observe/kubernetes.ts";
+import { withApi } from "../../observe/kubernetes.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
 import { findWorkingProbes, probeNodes, recoverySecondsOf } from "../../probes/cluster.ts";
 import { typesOf } from "../../probes/required.ts";
@@ -57,7 +56,7 @@ import { StopError } from "../../stop/error.ts";
 import { allowForRun } from "../../stop/override-remedies.ts";
 import { type Remedy, repair, undoReleases } from "../../stop/remedy.ts";
 import { readRolloutSoFar } from "./explain-stop.ts";
-import { updateBaseline, writeBaseline } from "./write.ts";
+import { recordFailures, updateBaseline, writeBaseline } from "./write.ts";
 
 /** The pause between two attempts, each of which starts pods. */
 const pauseSeconds = 10;
@@ -104,7 +103,7 @@ export async function awaitTestable(
   let known: KnownProbes = { probes: passed };
   const objections = await retryObjections(context, recoverySecondsOf(context), async () => {
     const { results, ...found } = await findWorkingProbes(context, peers, known.probes);
-    known = found;
+    known = { ...found, unreached: { ...found.unreached, ...known.unreached } };
     return findObstacles({ results, allow: allowedIn(context) }, change);
   });
   if (objections.length === 0) return known;
@@ -229,15 +228,6 @@ async function readUntestedValues(context: Context, node: NodeRef, baseline: Bas
     running = imageIdOf(await context.talos.systemState(node.address));
   });
   return [...values, ...images.filter((image) => image === running)];
-}
-
-/** Stores failures. If that does not work, their tests are still open. */
-export async function recordFailures(
-  context: Context,
-  faults: readonly Condition[],
-): Promise<void> {
-  if (faults.length === 0) return;
-  await tryApi(context, (api) => updateBaseline(api, (stored) => afterFailures(stored, faults)));
 }
 
 /** Stores that these new nodes have to be tested, so that no later run forgets them. */

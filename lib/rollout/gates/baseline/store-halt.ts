@@ -8,8 +8,9 @@ import {
   withoutRepeatedUndo,
 } from "../../halt/advice.ts";
 import { isHalt, mayHaveBroken, nodesOfHalt, suspectsOf } from "../../halt/halt.ts";
+import { openTests } from "../../halt/open-tests.ts";
 import { afterHalt, afterUnlocatedFault } from "../../halt/transitions.ts";
-import { type Baseline, hasUpgraded, suspectReleasesIn } from "../../model/baseline.ts";
+import { type Baseline, hasNewImage, isEdit, suspectReleasesIn } from "../../model/baseline.ts";
 import type { Context } from "../../model/context.ts";
 import { hostnamesOf, type NodeRef } from "../../model/declared.ts";
 import { attempt } from "../../model/wait.ts";
@@ -57,7 +58,7 @@ export async function haltingOnDamage<T>(
       : explained;
     const remedies = [
       ...withoutRepeatedUndo(context, baseline, advised),
-      ...adviseWhileNodesDiffer(context, scope.lastNode, advised),
+      ...adviseWhileNodesDiffer(context, scope.lastNode, advised, baseline),
     ].map((remedy) => withNewObjects(baseline, remedy));
     throw new StopError({
       ...advised,
@@ -80,14 +81,24 @@ async function storeHalt(
   damaged: readonly string[],
 ): Promise<Stop> {
   const { hostnames, otherCauses } = nodesOfHalt(baseline, stop, damaged);
+  // A comparison closes the test of each node that it sees to be verified.
+  const failed = stop.code === "halted" ? [] : hostnamesOf(stop.nodes ?? []);
+  const tests = failed
+    .filter((hostname) =>
+      baseline.changes.some((each) => each.hostname === hostname && isEdit(each)),
+    )
+    .map((hostname) => ({ kind: "verification", hostname }) as const);
   const record = (stored: Baseline) =>
-    afterHalt(otherCauses.length > 0 ? afterUnlocatedFault(stored) : stored, hostnames);
+    openTests(
+      afterHalt(otherCauses.length > 0 ? afterUnlocatedFault(stored) : stored, hostnames),
+      ...tests,
+    );
   await tryApi(context, (api) => updateBaseline(api, record));
 
   // Where a fix may be tried (`mayBeFix`). An empty list stands for all nodes.
   const duringHalt = {
     hostnames: suspectReleasesIn(baseline).length > 0 ? [] : hostnames,
-    includesImage: hostnames.some((hostname) => hasUpgraded(baseline, hostname)),
+    includesImage: hostnames.some((hostname) => hasNewImage(baseline, hostname)),
   };
   // A node that has only rebooted, or that has gone back, cannot be the cause.
   const possibleCauses = otherCauses.filter((hostname) => {

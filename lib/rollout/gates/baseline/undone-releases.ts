@@ -2,11 +2,12 @@
 
 import { isObjectName } from "../../../util/object-names.ts";
 import { isUndone } from "../../health/release.ts";
-import { type Baseline, type ChangedRelease, isReverted } from "../../model/baseline.ts";
+import { type Baseline, type ChangedRelease, isReverted, testsIn } from "../../model/baseline.ts";
 import type { Context } from "../../model/context.ts";
-import { tryApi } from "../../observe/kubernetes.ts";
+import { tryApi, withApi } from "../../observe/kubernetes.ts";
 import { readContentDigest } from "../../observe/objects.ts";
 import { readRelease } from "../../observe/release.ts";
+import { updateBaseline } from "./write.ts";
 
 /** Whether every release and object that a rollout has changed is back where it was. */
 export async function areReleasesUndone(context: Context, baseline: Baseline): Promise<boolean> {
@@ -33,4 +34,14 @@ async function isObjectUndone(
 ): Promise<boolean> {
   const digests = await readObjectDigests(context, name);
   return digests !== undefined && digests[0] === templates[0];
+}
+
+/** Stores that the releases have gone back, if a failure may end by that. Returns the baseline. */
+export async function noteUndoneReleases(context: Context, baseline: Baseline | undefined) {
+  const mayMatter =
+    baseline?.releases && !baseline.areReleasesUndone && testsIn(baseline, "failure").length > 0;
+  if (!mayMatter || !(await areReleasesUndone(context, baseline))) return baseline;
+  return withApi(context, (api) =>
+    updateBaseline(api, (stored) => ({ ...stored, areReleasesUndone: true })),
+  );
 }

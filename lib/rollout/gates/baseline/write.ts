@@ -5,9 +5,11 @@ import type { ConfigMap } from "../../../clients/kubernetes/types.ts";
 import { commandLine } from "../../../util/command-line.ts";
 import { UserError } from "../../../util/errors.ts";
 import { toStored } from "../../../util/stored.ts";
+import { afterFailures } from "../../halt/open-tests.ts";
 import { onlyUndoes } from "../../halt/reverts.ts";
 import { afterChangeBegan, afterChangeUndone, afterRollback } from "../../halt/transitions.ts";
 import { type Baseline, baselineFormat, type RolloutChange } from "../../model/baseline.ts";
+import type { Condition } from "../../model/conditions.ts";
 import type { Context } from "../../model/context.ts";
 import type { NodeRef } from "../../model/declared.ts";
 import { isUnverified } from "../../model/node-state.ts";
@@ -64,6 +66,15 @@ export async function updateBaseline(api: KubernetesClient, next: (stored: Basel
   const updated = stored && next(stored);
   if (updated) await writeBaseline(api, stored, updated);
   return updated;
+}
+
+/** Stores failures. If that does not work, their tests are still open. */
+export async function recordFailures(
+  context: Context,
+  faults: readonly Condition[],
+): Promise<void> {
+  if (faults.length === 0) return;
+  await tryApi(context, (api) => updateBaseline(api, (stored) => afterFailures(stored, faults)));
 }
 
 /**

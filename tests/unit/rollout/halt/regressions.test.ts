@@ -441,7 +441,7 @@ describe("after the upgrade of w1, but not of w2", () => {
 
     test.each([
       ["w1", "before", edited, [false, true, true, true]],
-      ["w2", "before", edited, [false, true, true, true]],
+      ["w2", "before", edited, [true, true, true, true]],
       ["w1", "after", reverted, [false, true, true, true]],
       ["w2", "after", reverted, [false, false, false, false]],
     ])("keeps the halt on %s, %s the revert, by its pod's Ready", (on, _, changes, expected) => {

@@ -1,0 +1,100 @@
+/** An installation is a change like any other, which is compared, blamed and reverted. */
+
+import { describe, expect, test } from "vitest";
+import type { Simulation } from "../simulation.ts";
+import { converge, expectFailed, expectStopped } from "../support/helpers.ts";
+import { having, storyCluster } from "../support/stories.ts";
+
+function addLike(sim: Simulation, hostname: string, model: string): void {
+  sim.addNode(hostname);
+  sim.stack.node(hostname).patches = [...sim.stack.node(model).patches];
+  sim.wait(120);
+}
+
+test.each([true, false])(
+  "one run undoes a commit with a harmful edit (and a new node: %s)",
+  async (addsNode) => {
+    const sim = await storyCluster({ workers: 1 });
+    sim.cluster.loadBalancers.push({
+      name: "gateway",
+      ip: "192.0.2.200",
+      answers: () => having(sim, "network").length === 0,
+      hasReadyPod: () => true,
+    });
+    sim.stack.patch("network", "w1");
+    if (addsNode) addLike(sim, "w2", "w1");
+    expectFailed(await sim.up(), ["halted"]);
+    sim.stack.revert("network");
+    await converge(sim);
+  },
+);
+
+test("an undo reaches a node that was installed with the edit before any halt", async () => {
+  const sim = await storyCluster({ workers: 1 });
+  let isCut = false;
+  sim.cluster.loadBalancers.push({
+    name: "gateway",
+    ip: "192.0.2.200",
+    answers: () => !isCut || having(sim, "network").length === 0,
+    hasReadyPod: () => true,
+  });
+  sim.stack.patch("network", "w1");
+  addLike(sim, "w2", "w1");
+  sim.after("applyConfig w2", () => (isCut = true));
+  expectFailed(await sim.up(), ["halted"]);
+  expect(having(sim, "network")).toEqual(["w1", "w2"]);
+  sim.stack.revert("network");
+  await converge(sim);
+});
+
+test.each(["w4", "w3"])(
+  "a DaemonSet that crashes only on %s halts the rollout, until the edit is undone",
+  async (hostname) => {
+    const sim = await storyCluster();
+    if (hostname === "w4") addLike(sim, "w4", "w1");
+    sim.stack.patch("breakPodsLive", hostname);
+    expectFailed(await sim.up(), ["halted", { nodes: [hostname], fact: "apps/agent" }]);
+    expectFailed(await sim.up(), ["halted"]);
+    sim.stack.revert("breakPodsLive");
+    await converge(sim);
+  },
+);
+
+test("a DaemonSet that crashes on a reinstalled node halts the rollout", async () => {
+  const sim = await storyCluster();
+  sim.wipe("w3");
+  sim.wait(600);
+  sim.stack.node("w3").generation++;
+  sim.stack.patch("breakPodsLive", "w3");
+  expectFailed(await sim.up(), ["halted", "apps/agent"]);
+});
+
+test("a DaemonSet that was already failing on another node may fail on a new one", async () => {
+  const sim = await storyCluster();
+  sim.cluster.workloads.add("DaemonSet", "gpu", { failsOn: ({ hostname }) => hostname !== "w1" });
+  sim.wait(600);
+  addLike(sim, "w4", "w1");
+  await converge(sim);
+});
+
+describe("during a halt, a new node", () => {
+  async function halted() {
+    const sim = await storyCluster({ workers: 1 });
+    sim.stack.patch("breakPodsLive", "w1");
+    expectFailed(await sim.up(), ["halted"]);
+    return sim;
+  }
+
+  test("is not installed with the edit that has caused it", async () => {
+    const sim = await halted();
+    addLike(sim, "w2", "w1");
+    expectStopped(await sim.up(), ["halted"]);
+  });
+
+  test("is installed without that edit", async () => {
+    const sim = await halted();
+    addLike(sim, "w2", "c1");
+    expectFailed(await sim.up(), ["halted"]);
+    expect(sim.nodeObject("w2")).toBeDefined();
+  });
+});
