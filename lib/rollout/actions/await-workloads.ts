@@ -167,7 +167,7 @@ const repairOldFailure = repair(
  * Returns a function that takes the pods that seem to hold up an update, and evicts each pod that
  * has done so for `stuckSeconds`. An eviction that fails is repeated at the next call.
  */
-export function stuckPodEvictor(context: Context) {
+function stuckPodEvictor(context: Context) {
   const trendsOf = trendTracker();
   return async (pods: readonly Pod[]) => {
     const awaited = pods.map(({ metadata }) => ({ id: metadata.name, waitSeconds: stuckSeconds }));
