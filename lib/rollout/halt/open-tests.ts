@@ -16,7 +16,8 @@
  *
  * 1. **A pass** where it has failed (`afterComparison`, `afterPasses`).
  * 2. **A revert** of every change that preceded it (`isCauseUndone`). Even then, a fault that is
- *    still seen stays a failure. For a paused node, a revert in the files is enough (`afterRevertInFiles`).
+ *    still seen stays a failure. For a paused node, a revert in the files is enough
+ *    (`afterRevertInFiles`).
  * 3. **An override** that accepts it, after which no comparison lists it.
  *
  * Not seen is not cured. A failure stands while its node is paused, silent or too full for a test
@@ -31,10 +32,10 @@
 import { isDeepStrictEqual } from "node:util";
 import { keyOf, severitiesOf } from "../health/faults.ts";
 import { isAvailable, type Workload } from "../health/workloads.ts";
-import type { Failure } from "../model/baseline.ts";
 import {
   areRestored,
   type Baseline,
+  type Failure,
   hasChangedRelease,
   hasEdits,
   hasInstalled,
@@ -61,11 +62,11 @@ import {
 import { hostnamesOf, type NodeSpec } from "../model/declared.ts";
 import { imageIdOf } from "../model/node-state.ts";
 import { stateIdOf } from "../model/skips.ts";
-import type { Regression } from "./compared.ts";
 import {
   type ClusterHealth,
   comparedWorkloads,
   mayBeHidden,
+  type Regression,
   type Unseen,
   workloadCondition,
 } from "./compared.ts";

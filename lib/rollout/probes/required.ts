@@ -1,16 +1,27 @@
 /** Finds out before a node's change which of its probes work, and so are required afterwards. */
 
 import type { FailedProbes } from "../model/baseline.ts";
-import type { ConditionType, ProbeType } from "../model/conditions.ts";
-import { allProbes, coreProbes, probeNames } from "../model/conditions.ts";
+import {
+  allProbes,
+  type ConditionType,
+  coreProbes,
+  type ProbeType,
+  probeNames,
+} from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { sleep } from "../model/wait.ts";
 import { type ProbedNode, podSeconds, podSecondsAfter, runProbes } from "./probes.ts";
-import type { ProbeResult, Problem } from "./result.ts";
-import { isOptional, judge, showsFailure, toCondition } from "./result.ts";
+import {
+  isOptional,
+  judge,
+  type ProbeResult,
+  type Problem,
+  showsFailure,
+  toCondition,
+} from "./result.ts";
 
 /** The pause before a probe is tried again, in case DNS, the CNI or an API server is restarting. */
 const restartSeconds = 15;

@@ -2,8 +2,14 @@
 
 import { isAllowed } from "../../config/overrides.ts";
 import type { Obstacle } from "../model/baseline.ts";
-import type { Condition, ConditionType, ProbeType } from "../model/conditions.ts";
-import { condition, nodeSubject, probeNames } from "../model/conditions.ts";
+import {
+  type Condition,
+  type ConditionType,
+  condition,
+  nodeSubject,
+  type ProbeType,
+  probeNames,
+} from "../model/conditions.ts";
 
 interface Details {
   readonly message: string;

@@ -25,8 +25,7 @@ import {
   type RolloutChange,
   releasesIn,
 } from "../../model/baseline.ts";
-import type { ConditionType, ProbeType } from "../../model/conditions.ts";
-import { coreProbes } from "../../model/conditions.ts";
+import { type ConditionType, coreProbes, type ProbeType } from "../../model/conditions.ts";
 import { allowedIn, type Context } from "../../model/context.ts";
 import { type NodeRef, nameOf } from "../../model/declared.ts";
 import { warn } from "../../model/events.ts";
