@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { ensureGo } from "../../lab/install-tools.ts";
+import { resourceTypes, specSchemas } from "../../lib/clients/talos/resources.ts";
 import { factAbout, factsBelow, isKnownKind } from "../../lib/machine-config/lookup.ts";
 import { knownTalos, minorOf, truncateToMinor } from "../../lib/util/versions.ts";
 import { project } from "../support/project.ts";
@@ -86,4 +87,22 @@ test("each kind that Talos redacts has a secret field", async () => {
     .map((source) => kinds.find((kind) => new RegExp(`= "${kind}"`).test(source)));
   expect(redacted).toContain("BGPInstanceConfig");
   expect(redacted.filter((kind) => !kind || factsBelow([kind], "secret").length === 0)).toEqual([]);
+});
+
+test("etcd's membership has the type, the fields and the phases that phoebe reads", async () => {
+  const folder = join(await download(newest), "../resources/etcd");
+  const read = (file: string) => readFileSync(join(folder, file), "utf8");
+  const status = read("membership_status.go");
+  expect(status).toContain(`"${resourceTypes.etcdmembershipstatuses[1]}"`);
+  expect(status.match(/(?<=yaml:")\w+/g)).toEqual(
+    Object.keys(specSchemas.etcdmembershipstatuses.shape),
+  );
+  expect(read("membership_phase.go").match(/(?<=^\tMembershipPhase.* \/\/ )\w+$/gm)).toEqual([
+    "preparing",
+    "joining",
+    "learner",
+    "member",
+    "leaving",
+    "left",
+  ]);
 });
