@@ -48,7 +48,9 @@ function findDifferences(schema: Schema, fields: GoFields, prefix = ""): string[
 test("each declared field of a resource is in Talos's type", async () => {
   // The lab's Talos lacks this type, which talos-schema.test.ts looks up in a newer one.
   const newer = ["etcdmembershipstatuses"];
-  const names = Object.keys(resourceTypes).filter((name) => !newer.includes(name)) as ResourceType[];
+  const names = Object.keys(resourceTypes).filter(
+    (name) => !newer.includes(name),
+  ) as ResourceType[];
   const types = names.map((name) => resourceTypes[name][1]);
   const fields = await askGo<GoFields>("machines/upstream", ["fields"], types);
   // Talos refuses a static pod without a name.

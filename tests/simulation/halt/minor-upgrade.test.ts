@@ -115,7 +115,11 @@ describe("a Talos whose etcd phoebe does not know", () => {
   const unknown = "does not know which etcd the node would get";
 
   async function haltUnknownAt(hostname: string) {
-    const sim = await createCluster({ workers: 0, stack: { talosVersion: from } });
+    const stack = {
+      talosVersion: from,
+      allow: ["check/unknown-talos/v1.40", "check/unknown-talos/v1.41"],
+    };
+    const sim = await createCluster({ workers: 0, stack });
     sim.cluster.workloads.add("DaemonSet", "driver", {
       failsOn: (each) => each.hostname === hostname && each.image.talosVersion === to,
     });
