@@ -103,7 +103,7 @@ export async function updateManifests(context: Context, peers: readonly NodeRef[
     }));
 
   if (due.length > 0) {
-    const updates = due.map((object) => ({ object }));
+    const updates = due.map((object) => ({ object: { ...object } }));
     await assertCniPace(context, (api) => findHastyCniUpdates(api, updates, "its manifest"));
     await recordObjects(context, peers, names, true);
     // Without its digest, the next run applies an object whatever that run declares.
