@@ -62,10 +62,11 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
           disks.wipePartition("u-media");
         sim.heal();
       };
+    case "command":
+      return wayToFinishRestore(sim, remedy.instruction);
     // The scenarios prepare wiped machines before they follow any advice.
     case "check-boot-order":
     case "edit":
-    case "command":
     case "wipe-disk":
     case "reinstall":
     case "rebuild-member":
@@ -150,6 +151,12 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
         else user.exported = { ...user.exported, allow: oneRunNamesOf({ remedies: [remedy] }) };
       };
   }
+}
+
+/** Reboots the workers that an unfinished restore has left behind, if the instruction says so. */
+function wayToFinishRestore(sim: Simulation, instruction: string): Take | false {
+  const [, workers] = /finish the restore, run phoebe reboot ([\w ]+)\./.exec(instruction) ?? [];
+  return workers ? (followUp) => followUp(() => sim.reboot(...workers.split(" "))) : false;
 }
 
 /** Whether a run is another command than `pulumi up`, and so applies no edit. */

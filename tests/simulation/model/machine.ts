@@ -271,6 +271,11 @@ export class Machine {
     return this.active?.role === "controlplane";
   }
 
+  /** Whether it is a worker that has not rebooted since etcd was restored. */
+  get awaitsRestore(): boolean {
+    return !this.isControlPlane && this.bootedAt < this.#cluster.restoredAt;
+  }
+
   /** Whether a reboot or reset has begun. The machine's services still answer meanwhile. */
   get isShuttingDown(): boolean {
     return this.stage === "rebooting" || this.stage === "resetting";

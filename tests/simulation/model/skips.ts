@@ -29,7 +29,8 @@ export class Skips {
 
 /** Whether the machine was unhealthy while the process ran, or is being removed or restored. */
 function isRepair({ run, startedAt }: Process, machine: Machine): boolean {
-  const isReplaced = run.isRestore || run.confirmedRemoval === machine.hostname;
+  const isReplaced =
+    run.isRestore || machine.awaitsRestore || run.confirmedRemoval === machine.hostname;
   // Talos reports a member that its firewall has cut off as unhealthy.
   return isReplaced || !!machine.bootConfig?.blocksEtcd || machine.fullyHealthySince > startedAt;
 }
