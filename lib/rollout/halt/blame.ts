@@ -74,11 +74,15 @@ export function findSignsOfHarm<T extends Condition & Pick<Regression, "unseen">
 ): T[] {
   const damaged = [...haltedNodesIn(baseline), ...regressions.flatMap(placesOf)];
   const blamed = findBlame(baseline, change, damaged).flat();
-  const uncured = findUncured(baseline, regressions, change, findTriedOn(baseline, change));
-  if (blamed.length === 0) return uncured;
   // If the change's own node is damaged too, it may be the cause of the regressions elsewhere, and
   // may need this very change.
   const isDamaged = change.hostnames.some((hostname) => damaged.includes(hostname));
+  // It may also be why a test pod cannot run elsewhere, which then shows nothing against a repair.
+  const shown = regressions.filter(
+    (each) => !(isDamaged && isProbe(each) && each.status === "Unknown"),
+  );
+  const uncured = findUncured(baseline, shown, change, findTriedOn(baseline, change));
+  if (blamed.length === 0) return uncured;
   const isOnBlamedNode = (regression: T) => placesOf(regression).some((it) => blamed.includes(it));
   // A machine that awaits its installation runs nothing, so it neither explains nor cures these.
   const isOfRunningNodes = (regression: T) =>

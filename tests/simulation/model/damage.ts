@@ -52,6 +52,8 @@ interface Rollout {
   readonly changes: Change[];
   /** When it first gave each thing to any node, by `<path>=<value>`. */
   readonly givenAt: Map<string, number>;
+  /** The run that has installed each machine during the rollout. */
+  readonly installers: Map<Machine, Run>;
   /** The processes that have changed a release. */
   readonly releases: Process[];
   /** The machines that have got something back. */
@@ -92,6 +94,11 @@ export class Damage {
   onWrite(process: Process, machine: Machine): void {
     const writers = this.#writers.get(machine) ?? [];
     if (writers.at(-1) !== process) this.#writers.set(machine, [...writers, process]);
+  }
+
+  /** Call it before a machine is installed. During a rollout, that is one of its changes. */
+  onInstall({ run }: Process, machine: Machine): void {
+    this.#rollout?.installers.set(machine, run);
   }
 
   /** Call it before each step by which a process changes a running machine, except a rollback. */
@@ -297,6 +304,7 @@ export class Damage {
       replaced: new Set(),
       changes: [],
       givenAt: new Map(),
+      installers: new Map(),
       releases: [],
       wentBack: new Set(),
       hasRebooted: false,
@@ -377,10 +385,11 @@ export class Damage {
    * release has changed. The step must bring nothing that any node got before the damage appeared.
    */
   #mayFix({ process, machine, regressions }: Change, step: Step): boolean {
-    const { changes = [], releases = [], givenAt } = this.#rollout ?? {};
+    const { changes = [], releases = [], givenAt, installers = [] } = this.#rollout ?? {};
     const earlier = changes.filter((each) => each.process.run !== process.run);
     const isRerun = earlier.length > 0 || releases.some(({ run }) => run !== process.run);
-    const changed = earlier.map((each) => each.machine);
+    const installed = [...installers].filter(([, run]) => run !== process.run);
+    const changed = [...earlier.map((each) => each.machine), ...installed.map(([each]) => each)];
     const damaged = changed.filter((each) =>
       regressions.some((part) => (part.machine ?? each) === each),
     );
