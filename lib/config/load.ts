@@ -28,6 +28,7 @@ import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
 import {
   checkCreatedFiles,
+  checkEtcdFlags,
   checkInstallExtensions,
   checkKubeletSysctls,
   contradictionWarnings,
@@ -187,6 +188,7 @@ async function readReferencedFiles(
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
     errors.collect(() => checkCreatedFiles(configs, patches));
     errors.collect(() => checkKubeletSysctls(configs, patches));
+    errors.collect(() => checkEtcdFlags(cluster, configs, patches));
     errors.collect(() => checkInstallExtensions(cluster, configs, patches));
     if (apps) errors.collect(() => checkTalosApps(cluster, configs, patches, apps.releases));
   }

@@ -17,6 +17,7 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll, readSetting } from "../../machine-config/read.ts";
 import { assertNoProblems, type Problem } from "../../util/config-error.ts";
 import { valueAt } from "../../util/values.ts";
+import { minorOf } from "../../util/versions.ts";
 import { withCheckName } from "../checks.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { diskExpression, type Patch } from "./patches.ts";
@@ -101,6 +102,66 @@ export function checkKubeletSysctls(
     }
   }
   assertNoProblems(withCheckName("kubelet-sysctl", "patches"), problems);
+}
+
+/**
+ * The flags that Talos gives etcd, and denies to a config. Its reference lists only some of them.
+ *
+ * @see BuildArgs in Talos's internal/pkg/etcd/args.go, and argsForControlPlane before v1.15
+ */
+const etcdFlagsOf = (talosVersion: string) => [
+  "name",
+  "data-dir",
+  "listen-client-urls",
+  "listen-peer-urls",
+  ...["auto-tls", "client-cert-auth", "cert-file", "key-file", "trusted-ca-file"].flatMap(
+    (flag) => [flag, `peer-${flag}`],
+  ),
+  ...(minorOf(talosVersion) < minorOf("v1.14")
+    ? [
+        "experimental-compact-hash-check-enabled",
+        "experimental-initial-corrupt-check",
+        "experimental-watch-progress-notify-interval",
+      ]
+    : [
+        "feature-gates",
+        "listen-client-http-urls",
+        "tls-min-version",
+        "watch-progress-notify-interval",
+      ]),
+];
+
+/**
+ * Refuses the flags of etcd that Talos sets itself. Talos accepts such a config, and since v1.15
+ * leaves a running etcd as it is, so every member would pass verification and fail at its next boot.
+ * Both maps are by hostname.
+ *
+ * @throws {ConfigError} Names each patch that sets such a flag.
+ */
+export function checkEtcdFlags(
+  cluster: Pick<Cluster, "talosVersion"> & {
+    readonly nodes: readonly Pick<Node, "hostname" | "role" | "talosVersion">[];
+  },
+  configs: ReadonlyMap<string, string>,
+  patches: ReadonlyMap<string, readonly Pick<Patch, "file" | "text">[]>,
+): void {
+  const problems: Problem[] = [];
+  for (const { hostname, role, talosVersion = cluster.talosVersion } of cluster.nodes) {
+    if (role !== "controlplane") continue;
+    const flags = readSetting(documentsIn(configs.get(hostname) ?? ""), "etcdFlags") ?? {};
+    for (const flag of etcdFlagsOf(talosVersion).filter((each) => Object.hasOwn(flags, each))) {
+      // Kubernetes's components have flags of the same names.
+      const path = patches
+        .get(hostname)
+        ?.findLast(({ text }) => /etcd/i.test(text) && text.includes(flag))?.file;
+      const detail =
+        `Talos ${talosVersion} sets etcd's flag ${flag} itself, and does not start etcd if the ` +
+        "config has it too. Remove the flag. If a node has it already, apply that before any " +
+        "reboot or upgrade";
+      problems.push({ path: path ?? hostname, detail });
+    }
+  }
+  assertNoProblems(withCheckName("etcd-flag", "patches"), problems);
 }
 
 /**

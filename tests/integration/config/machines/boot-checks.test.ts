@@ -41,6 +41,12 @@ test("a stack with a sysctl that stops the kubelet does not load", async () => {
   );
 });
 
+test("a stack with a flag of etcd that Talos sets itself does not load", async () => {
+  await expect(read("cluster: { etcd: { extraArgs: { data-dir: /var/a } } }")).rejects.toThrow(
+    /\[etcd-flag].*controller\/a.yaml/s,
+  );
+});
+
 test("a module gets a warning until the schematic has its extension", async () => {
   const patch = "machine: { kernel: { modules: [{ name: zfs }, { name: nbd }] } }";
   expect((await warningsOf(patch)).match(/kernel module \w+/g)).toEqual(["kernel module zfs"]);

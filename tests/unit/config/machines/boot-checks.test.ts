@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
-import { checkKubeletSysctls } from "../../../../lib/config/machines/boot-checks.ts";
+import {
+  checkEtcdFlags,
+  checkKubeletSysctls,
+} from "../../../../lib/config/machines/boot-checks.ts";
 
 const check = (text: string) => () =>
   checkKubeletSysctls(new Map([["w1", text]]), new Map([["w1", [{ file: "a.yaml", text }]]]));
@@ -33,4 +36,29 @@ test.each([
   ],
 ])("the check of the kubelet's sysctls accepts %s", (_, config) => {
   expect(check(config)).not.toThrow();
+});
+
+test.each([
+  ["listen-client-urls", "v1.13.0", true],
+  ["peer-cert-file", "v1.15.0", true],
+  ["feature-gates", "v1.13.0", false],
+  ["feature-gates", "v1.14.0", true],
+  ["tls-min-version", "v1.15.0", true],
+  ["experimental-initial-corrupt-check", "v1.13.0", true],
+  ["listen-metrics-urls", "v1.15.0", false],
+  ["advertise-client-urls", "v1.15.0", false],
+  ["initial-cluster-state", "v1.15.0", false],
+])("etcd's flag %s on a node with Talos %s is refused: %s", (flag, talosVersion, isRefused) => {
+  const nodes = [{ hostname: "c1", role: "controlplane" as const, talosVersion }];
+  const other = { file: "b.yaml", text: `{ kind: KubeletConfig, extraArgs: { ${flag}: a } }` };
+  for (const text of [
+    `cluster: { etcd: { extraArgs: { ${flag}: a } } }`,
+    `{ kind: EtcdMemberConfig, extraArgs: { ${flag}: a } }`,
+  ]) {
+    const patches = new Map([["c1", [{ file: "a.yaml", text }, other]]]);
+    const run = () =>
+      checkEtcdFlags({ talosVersion: "v1.12.0", nodes }, new Map([["c1", text]]), patches);
+    if (isRefused) expect(run).toThrow(/\[etcd-flag].*a\.yaml/s);
+    else expect(run).not.toThrow();
+  }
 });
