@@ -76,6 +76,8 @@ test("an etcd that Talos has given up on needs a reboot that works without the A
   );
   sim.wait(120);
   await expectEverywhere(sim, `talosctl -n ${sim.machine("c1").address} reboot`);
+  // A newer Talos tries again every minute.
+  await expectEverywhere(sim, "Talos 1.14 or older");
 });
 
 test("a refusal for etcd's quorum also says what blocks the repair of a member", async () => {

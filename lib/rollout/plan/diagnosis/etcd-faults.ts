@@ -75,8 +75,8 @@ const readLog = (address: string) =>
 /** Advises talosctl, because `phoebe reboot` needs the Kubernetes API, which may be down. */
 const restartEtcd = (address: string) =>
   repair(
-    "If Talos has given up on etcd, only a reboot starts it again. Once the cause is gone, run " +
-      `talosctl -n ${address} reboot, which does not drain the node.`,
+    "If Talos 1.14 or older has given up on etcd, only a reboot starts it again. Once the cause " +
+      `is gone, run talosctl -n ${address} reboot, which does not drain the node.`,
   );
 
 function describeFaults(members: readonly ObservedMember[]): Finding[] {
