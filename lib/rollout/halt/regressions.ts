@@ -43,10 +43,11 @@ import {
   comparedWorkloads,
   type FirstAdvice,
   isOn,
+  placesOf,
   type Regression,
   workloadCondition,
 } from "./compared.ts";
-import { findUnseen } from "./open-tests.ts";
+import { findFailure, findUnseen } from "./open-tests.ts";
 import {
   asRegression,
   excusedPodsOf,
@@ -79,12 +80,23 @@ export function findRegressions(
   const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) =>
     asRegression(baseline, health, workload),
   );
-  const found = [...faults, ...workloads];
+  const found = [...faults, ...workloads.map((each) => withPausedPlaces(baseline, health, each))];
   // What is gone only keeps its cause from spreading, and nothing spreads after the last change.
   const unseen = findUnseen(baseline, health, found).filter(
     (each) => !options.isLast || each.unseen !== "gone",
   );
   return withoutAllowed([...found, ...unseen], options.allow);
+}
+
+/** A workload that fails elsewhere now still counts as failing on the paused nodes where it has. */
+function withPausedPlaces(
+  baseline: Baseline,
+  health: ClusterHealth,
+  found: Regression,
+): Regression {
+  const paused = findFailure(baseline, found)?.failedOn.filter((it) => health.paused?.includes(it));
+  if (!paused?.length) return found;
+  return { ...found, hostnames: [...new Set([...placesOf(found), ...paused])] };
 }
 
 /** The regressions of the nodes, the control plane and storage. */

@@ -5,12 +5,14 @@ import { findSignsOfHarm } from "../halt/blame.ts";
 import { classifyChange } from "../halt/halt.ts";
 import { isFailedProbe } from "../halt/open-tests.ts";
 import { findRegressions } from "../halt/regressions.ts";
-import { replacedValuesOf } from "../halt/reverts.ts";
+import { replacedValuesOf, valuesIn } from "../halt/reverts.ts";
 import { baselineFor } from "../halt/take-baseline.ts";
 import { withoutTransitional } from "../health/between-nodes.ts";
 import { withoutAllowed } from "../health/faults.ts";
-import type { ProposedChange } from "../model/baseline.ts";
+import { type Baseline, haltedNodesIn, type ProposedChange } from "../model/baseline.ts";
+import type { Condition } from "../model/conditions.ts";
 import { imageIdOf } from "../model/node-state.ts";
+import { impactOf, waitsForPeers } from "../model/plan.ts";
 import { baselineIn, mayHaveJoined, type Observed } from "../observe/observe.ts";
 import type { NodeChanged } from "../stop/stop.ts";
 import { observedTroubleOf } from "./diagnosis/node-faults.ts";
@@ -44,7 +46,7 @@ export function findWaitingRepairs(
   ];
   if (regressions.length === 0) return { last: [], blamed: [] };
 
-  const last: string[] = [];
+  const last = findWaitingInstalls(planned, baseline, regressions);
   const blamed: NodeChanged[] = [];
   for (const each of planned) {
     const { hostname } = each.node;
@@ -58,6 +60,29 @@ export function findWaitingRepairs(
       blamed.push({ hostname, kind });
   }
   return { last, blamed };
+}
+
+/**
+ * Lists the machines whose installation would bring a blamed value, and so follows the fixes. A fix
+ * that disrupts its node cannot go first, because it waits for those machines.
+ */
+function findWaitingInstalls(
+  planned: readonly PlannedNode[],
+  baseline: Baseline,
+  regressions: readonly Condition[],
+): string[] {
+  const halted = haltedNodesIn(baseline);
+  const isAwaited = planned
+    .flatMap(({ tasks }) => tasks)
+    .some(({ action }) => halted.includes(action.hostname) && waitsForPeers(impactOf(action)));
+  if (isAwaited) return [];
+  return planned.flatMap(({ node, tasks: [first] }) => {
+    if (first?.action.type !== "install") return [];
+    const hostnames = [node.hostname];
+    const set = [imageIdOf(node), ...valuesIn(first.config)];
+    const change = { kind: "install", hostnames, replaced: [], set } as const;
+    return findSignsOfHarm(baseline, regressions, change).length > 0 ? hostnames : [];
+  });
 }
 
 /** Describes those of a node's tasks that have to pass the baseline gate. */

@@ -112,18 +112,11 @@ export async function playSequence(sim: Simulation, story: Sequence): Promise<st
   sim.assert((await sim.up()).outcome === "failed", "sequence: the bad edit halts nothing");
 
   stack.patch("network", "w2", "w3");
-  const replaced = new Set<string>();
-  let isW1Edited = false;
   for (const event of story.afterHalt) {
     happen(sim, event, app);
-    if (event.type === "is replaced") replaced.add(event.hostname);
-    isW1Edited ||= event.type === "is edited" && event.hostname === "w1";
     const { outcome } = await sim.up();
     sim.assert(outcome !== "succeeded", `sequence: a run succeeds after a node ${event.type}`);
-    // A new machine goes first if w1 is about to get what may be the fix.
-    const spread = having(sim, "network").filter(
-      (each) => each !== "w1" && !(isW1Edited && replaced.has(each)),
-    );
+    const spread = having(sim, "network").filter((each) => each !== "w1");
     sim.assert(spread.length === 0, `sequence: the edit spreads after a node ${event.type}`);
   }
   return getOut(sim, story);

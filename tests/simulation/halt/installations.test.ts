@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { Simulation } from "../simulation.ts";
 import { converge, expectFailed, expectStopped } from "../support/helpers.ts";
-import { having, storyCluster } from "../support/stories.ts";
+import { has, having, storyCluster } from "../support/stories.ts";
 
 function addLike(sim: Simulation, hostname: string, model: string): void {
   sim.addNode(hostname);
@@ -97,4 +97,38 @@ describe("during a halt, a new node", () => {
     expectFailed(await sim.up(), ["halted"]);
     expect(sim.nodeObject("w2")).toBeDefined();
   });
+});
+
+/** An edit of both workers has crashed a pod on w1. The patch `sysctl` is a fix. */
+async function haltedWithW2Replaced() {
+  const sim = await storyCluster({ workers: 2 });
+  sim.cluster.workloads.add("DaemonSet", "driver", {
+    failsOn: (machine) => has(machine, "network") && !has(machine, "sysctl"),
+  });
+  sim.wait(60);
+  sim.stack.patch("network", "w1", "w2");
+  expectFailed(await sim.up(), ["halted"]);
+  sim.wipe("w2");
+  sim.stack.node("w2").generation++;
+  sim.wait(120);
+  return sim;
+}
+
+test.each([
+  ["label", "failed", ["w1"]],
+  ["sysctl", "succeeded", ["w1", "w2"]],
+] as const)(
+  "a replaced node waits until the live edit %s has cured the halted node",
+  async (edit, outcome, reached) => {
+    const sim = await haltedWithW2Replaced();
+    sim.stack.patch(edit, "w1", "w2");
+    expect((await sim.up()).outcome).toBe(outcome);
+    expect(having(sim, "network")).toEqual(reached);
+  },
+);
+
+test("a replaced node waits while the halted node is paused", async () => {
+  const sim = await haltedWithW2Replaced();
+  sim.stack.node("w1").paused = true;
+  expectStopped(await sim.up(), ["halted"]);
 });
