@@ -231,6 +231,7 @@ export class Damage {
     const { machines, partitions } = this.#cluster;
     const [first] = this.#rollout?.changes ?? [];
     if (!first || partitions.inEffectSince < first.at || waivesTests(run)) return;
+    if (partitions.hasLyingWitness) return;
     const tested = machines.filter(
       ({ hostname }) =>
         run.declared.nodes.some((node) => node.hostname === hostname && !node.paused) &&

@@ -20,6 +20,8 @@ export interface Partition {
 
 /** The cluster's partitions, and which of them are in effect. */
 export class Partitions {
+  /** Whether a test forges the results of a witness, so that a run can only warn of a partition. */
+  hasLyingWitness = false;
   /** The machine that runs the DNS pods. Without one, each machine has its own. */
   dnsHost: Machine | undefined;
   /** Since when a machine has been cut off. `Infinity` while none is. */

@@ -42,6 +42,7 @@ test("an honest witness gets a firewall between two other nodes rolled back", as
 
 test("a lying witness cannot hide that firewall without a warning", async () => {
   const sim = await withFirewallBetweenC1AndW1();
+  sim.cluster.partitions.hasLyingWitness = true;
   rewriteApi(/kube-system\/pods\/phoebe-probe-\d+$/, (pod) => {
     // A witness's pod has no `pause` container, so w2 can still pass its own probes.
     const [{ name, state }] = pod.status?.containerStatuses ?? [{}];

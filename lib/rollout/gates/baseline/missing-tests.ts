@@ -19,6 +19,7 @@ import {
   type Baseline,
   emptyBaseline,
   hasChangedRelease,
+  hasWorked,
   type KnownProbes,
   type Obstacle,
   type RequiredProbes,
@@ -126,7 +127,13 @@ export async function awaitMissingTests(
 ): Promise<void> {
   let baseline = stored;
   let results: ProbeResult[] = [];
-  const listMissing = () => (next ? listTestsBefore(baseline, next) : listMissingTests(baseline));
+  // An edit of a node that was broken before the rollout needs a test to spread, but not to end.
+  const isOfOldFault = ({ change }: MissingTest) =>
+    change?.isRepair && !hasWorked(baseline, change.hostname);
+  const listMissing = () =>
+    next
+      ? listTestsBefore(baseline, next)
+      : listMissingTests(baseline).filter((each) => !isOfOldFault(each));
   const test = async (hostnames: readonly (string | undefined)[]) => {
     const isDue = ({ hostname }: NodeRef) => hostnames.includes(hostname);
     const found = await probeNodes(context, peers, baseline, (node) =>
