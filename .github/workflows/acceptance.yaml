@@ -1,6 +1,6 @@
 # Runs the acceptance test before a release, on three QEMU machines with the official Talos images.
 # It also runs every night if the repository variable NIGHTLY_ACCEPTANCE is true.
-# Every Monday, it runs with Talos's newest release and prerelease.
+# If WEEKLY_ACCEPTANCE is true, it runs every Monday with Talos's newest release and prerelease.
 # This workflow has not run on GitHub yet.
 name: Acceptance
 on:
@@ -35,7 +35,7 @@ jobs:
     if: >-
       github.event_name != 'schedule'
       || (github.event.schedule == '47 3 * * *' && vars.NIGHTLY_ACCEPTANCE == 'true')
-      || github.event.schedule == '17 5 * * 1'
+      || (github.event.schedule == '17 5 * * 1' && vars.WEEKLY_ACCEPTANCE == 'true')
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     outputs:

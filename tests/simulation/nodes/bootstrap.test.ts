@@ -45,7 +45,7 @@ describe("etcd is not bootstrapped", () => {
     const sim = new Simulation({ controlPlane: 2 });
     rewriteService(sim.machine(hostname), "etcd", { state: "Waiting" });
     const run = await sim.up();
-    expectFailed(run, ["etcd-data-unknown", "its etcd is Waiting and has no data"]);
+    expectFailed(run, ["etcd-data-unknown", "its etcd is not ready and has no data"]);
     expect(run.changes).not.toContain("bootstrap c1");
   });
 });

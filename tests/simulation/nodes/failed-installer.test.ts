@@ -18,7 +18,7 @@ test("the run stops at once, and the printed steps install the machine", async (
 
   fix();
   const { blocked } = (await sim.preview()).prevented;
-  expect(blocked.map(({ check }) => check)).toEqual(["failed-installer"]);
+  expect(blocked).toMatchObject([{ check: "failed-installer" }]);
   expect((await sim.up()).changes).toEqual([]);
 
   sim.powerCycle("w1");

@@ -82,7 +82,7 @@ test.each([
   ["longhorn/longhorn-system/pvc-1", "can lose data"],
   ["skip/checks/w1@1a2b", "interrupts whatever your health checks protect"],
   ["pdb/apps/api", "deletes those pods"],
-  ["quorum/two-nodes", "takes the Kubernetes API down at each reboot"],
+  ["quorum/two-nodes", "takes the Kubernetes API down each time a member restarts"],
 ])("allowing %s says that it %s, for one run and in the stack file", (name, risk) => {
   expect(riskOf(name)).toBe(risk);
   for (const where of ["run", "stack file"] as const)
