@@ -35,6 +35,27 @@ test.each([
   await converge(sim);
 });
 
+test.each(["has healed", "is still broken"])(
+  "a later run excuses a pair only if it is still broken (it %s)",
+  async (state) => {
+    const sim = await storyCluster(setup);
+    let isBroken = true;
+    sim.cluster.partitions.add({
+      breaks: "traffic",
+      cutsOff: (cause, victim) =>
+        cause.hostname === "w2" && victim.hostname === "c1" && (isBroken || has(cause, "network")),
+    });
+    sim.stack.patch("network", "w1", "w2");
+    sim.before("applyConfig w2", () => sim.kill());
+    expect((await sim.up()).outcome).toBe("killed");
+    isBroken = state === "is still broken";
+    sim.cluster.reconcile();
+    sim.wait(7 * 86400);
+    if (isBroken) await converge(sim);
+    else expectFailed(await sim.up(), "a new pod");
+  },
+);
+
 test("testing all pairs takes one server and one test pod on each node", async () => {
   const sim = await storyCluster(setup);
   const nodes = sim.stack.declare().nodes;
