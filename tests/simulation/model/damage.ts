@@ -2,7 +2,8 @@
  * The oracle's rules for guarantee 15. A regression is a part of the model that was healthy when
  * the rollout began, or a pod that was when a later run began, and is broken now.
  * Only a pod that a bad update by Flux has broken is none.
- * Damage on a paused node counts too. The rules know nothing of phoebe's baseline.
+ * Damage on a paused node counts too, unless only a test pod could have shown that the part had
+ * worked (`#wasNeverTestable`). The rules know nothing of phoebe's baseline.
  */
 
 import { allowedSizeOf } from "./allowed.ts";
@@ -58,6 +59,8 @@ interface Rollout {
   readonly releases: Process[];
   /** The machines that have got something back. */
   readonly wentBack: Set<Machine>;
+  /** For each hostname that was paused when it began, the start of the first run without that. */
+  readonly pausedUntil: Map<string, number>;
   hasRebooted: boolean;
 }
 
@@ -134,7 +137,7 @@ export class Damage {
     if (run.isBringUp) return;
     const other = this.#changes.find((each) => each.process.run === run && !each.process.exitedAt);
     if (other) this.#report(`order: ${process.name} changes beside ${other.machine.hostname}`);
-    this.#expire(run);
+    this.#resume(run);
     this.#rollout ??= this.#newRollout(run);
     this.#rollout.releases.push(process);
   }
@@ -187,7 +190,7 @@ export class Damage {
     this.#hidden.onSuccess(run);
     // The first etcd snapshot follows the last comparison, and may take any time.
     const endedAt = run.backupStartedAt ?? this.#cluster.scheduler.now;
-    this.#expire(run);
+    this.#resume(run);
     for (const part of this.#regressionsAt(run, endedAt - graceSeconds, endedAt))
       this.#report(`baseline: the run succeeds although ${part.name} is broken`);
     // Only a test pod shows this, so it does not count as a regression before the last node.
@@ -252,7 +255,7 @@ export class Damage {
     const at = this.#cluster.scheduler.now;
     const change: Change = { process, machine, at, isRepair, regressions: [] };
     this.#changes.push(change);
-    this.#expire(run);
+    this.#resume(run);
     if (!this.#healthyAtStart.has(run)) this.#healthyAtStart.set(run, this.#healthyDuring(run));
 
     const exception = this.#findException(change);
@@ -308,13 +311,21 @@ export class Damage {
       installers: new Map(),
       releases: [],
       wentBack: new Set(),
+      pausedUntil: new Map(
+        run.declared.nodes
+          .filter(({ paused }) => paused)
+          .map(({ hostname }) => [hostname, Infinity]),
+      ),
       hasRebooted: false,
     };
   }
 
-  /** Ends a rollout that has left no trace. */
-  #expire(run: Run): void {
+  /** Notes which nodes a run has unpaused, and ends a rollout that has left no trace. */
+  #resume(run: Run): void {
     const rollout = this.#rollout;
+    for (const { hostname, paused } of run.declared.nodes)
+      if (!paused && rollout?.pausedUntil.get(hostname) === Infinity)
+        rollout.pausedUntil.set(hostname, run.startedAt);
     if (!rollout || rollout.releases.length > 0) return;
     const hasChanged = [...rollout.originals].some(
       ([{ image, active }, old]) => installerOf(image) !== old.installer || active !== old.config,
@@ -369,7 +380,17 @@ export class Damage {
           part.brokenSince + this.#lagOf(part) < shownBy ||
           unseen.some((machine) => harms(machine, part)),
       )
+      .filter((part) => !this.#wasNeverTestable(part))
       .filter((part, _, regressed) => !part.isAllowed(run, regressed));
+  }
+
+  /**
+   * Whether a part needs a test pod, and broke while its node had been paused for the whole rollout.
+   * No pod is started on a paused node, so nothing tells that fault from an older one.
+   */
+  #wasNeverTestable({ needsTestPod, machine, damagedAt }: Part): boolean {
+    const pausedUntil = machine && this.#rollout?.pausedUntil.get(machine.hostname);
+    return needsTestPod && pausedUntil !== undefined && damagedAt < pausedUntil;
   }
 
   /** Whether the rollout has damaged a node that is paused now, and the bad edit is still declared. */

@@ -21,6 +21,8 @@ export class Part {
   readonly harm: Harm["breaks"] | undefined;
   /** The workload, if it is a pod. */
   readonly app: App | undefined;
+  /** Whether only a test pod on its machine shows its state. */
+  readonly needsTestPod: boolean;
   healthySince = Infinity;
   brokenSince = Infinity;
   /** When it broke, unless it has been healthy since. Unlike `brokenSince`, this outlasts a reboot. */
@@ -28,7 +30,8 @@ export class Part {
   readonly #read: () => State;
 
   constructor(
-    part: Pick<Part, "name" | "isAllowed"> & Partial<Pick<Part, "machine" | "harm" | "app">>,
+    part: Pick<Part, "name" | "isAllowed"> &
+      Partial<Pick<Part, "machine" | "harm" | "app" | "needsTestPod">>,
     read: () => State,
   ) {
     this.name = part.name;
@@ -36,6 +39,7 @@ export class Part {
     this.isAllowed = part.isAllowed;
     this.harm = part.harm;
     this.app = part.app;
+    this.needsTestPod = part.needsTestPod ?? false;
     this.#read = read;
   }
 
@@ -101,6 +105,7 @@ function servicesOf({ nodes, probePods }: Cluster, machine: Machine): Part[] {
           allowedSizeOf(run, `node/${hostname}/${name}`) > 0 ||
           (name === "cluster-dns" && waivesTests(run)),
         harm: name === "kubelet" ? name : undefined,
+        needsTestPod: name === "cluster-dns",
       },
       () => stateOf(machine.runsServices && isBroken(), works() && isUp()),
     );
