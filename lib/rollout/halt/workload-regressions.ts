@@ -10,6 +10,7 @@
 import { isObjectName } from "../../util/object-names.ts";
 import {
   hasFailed,
+  hasRevision,
   isAvailable,
   type Workload,
   type WorkloadPod,
@@ -54,7 +55,7 @@ export function findRegressedWorkloads(
     if (workload.desired === 0) return !!failureOf(baseline, workload) && !isReverted(baseline);
 
     const hasNoOtherUpdate =
-      before?.revision === workload.revision || belongsTo(releases, workload);
+      hasRevision(workload, before?.revision) || belongsTo(releases, workload);
     if (hasNoOtherUpdate && before?.working.length && isWorse(before, workload)) return true;
 
     // The workload is new, has been updated, or was already failing, so it takes more to blame the
@@ -129,7 +130,8 @@ function crashesWithoutComparison(baseline: Baseline, workload: Workload): boole
   if (!before?.working.length || (isReverted(baseline) && !baseline.releases)) return false;
   // actions/release.ts judges the workloads of the changed releases.
   if (belongsTo(releasesIn(baseline), workload)) return false;
-  if ([before.revision, before.brokenRevision].includes(workload.revision)) return false;
+  if ([before.revision, before.brokenRevision].some((each) => hasRevision(workload, each)))
+    return false;
   const crashes = workload.pods.some((pod) => hasFailed(pod) && pod.state !== "cannot pull");
   return crashes && !failsOnUntouchedNode(baseline, workload);
 }
@@ -209,7 +211,7 @@ export function asRegression(
   // may reach a rebooted node first, and a pod that has moved there may hit a registry's rate
   // limit.
   const pointsAtRollout =
-    before?.revision === workload.revision &&
+    hasRevision(workload, before?.revision) &&
     (hasChangedObject || newlyDown.every((pod) => isOn(changed, pod))) &&
     newlyDown.some(({ state }) => state !== "cannot pull");
 

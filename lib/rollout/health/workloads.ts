@@ -23,6 +23,7 @@ import {
   readySince,
   startingSince,
 } from "../model/pods.ts";
+import { withNullTimestamps, withoutNullTimestamps } from "./pod-template.ts";
 
 /** The state of a Deployment, StatefulSet, DaemonSet, APIService, or another controller's pods. */
 export interface Workload {
@@ -31,6 +32,8 @@ export interface Workload {
   readonly name: string;
   /** A digest of the workload's UID and pod template. Empty for other kinds of controller. */
   readonly revision: string;
+  /** The same digest as 0.9.0 stored it up to Kubernetes 1.33. Compare with `hasRevision`. */
+  readonly formerRevision?: string;
   /** `<namespace>/<release>`, if Helm has created the workload. The namespace is the workload's. */
   readonly release?: string;
   readonly desired: number;
@@ -199,8 +202,11 @@ export function workloadsIn(
       kind === "Deployment" && isTerminating(pod) && isOutside(hostnameOf(pod), scope);
     const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter((pod) => !isReplaced(pod));
     const desired = desiredCountOf(kind, object, own);
-    const revision = revisionOf(object);
-    return toWorkload({ kind, name, revision, release: releaseOf(object), desired }, own);
+    const revisions = {
+      revision: revisionOf(object),
+      formerRevision: revisionOf(object, withNullTimestamps),
+    };
+    return toWorkload({ kind, name, ...revisions, release: releaseOf(object), desired }, own);
   });
   // Other controllers, such as an Argo Rollout's ReplicaSet, are known only through their pods.
   const others = [...Map.groupBy(pods.filter(isOfOtherController), ownerOf)].map(([owner, own]) => {
@@ -289,7 +295,11 @@ export const isKnownKind = (kind: string) => [...controllerKinds, "APIService"].
 const restartAnnotation = "kubectl.kubernetes.io/restartedAt";
 
 /** Returns a digest of a workload's UID and pod template. */
-export function revisionOf({ metadata: { uid }, spec: { template } }: Controller): string {
+export function revisionOf(
+  { metadata: { uid }, spec }: Controller,
+  normalize = withoutNullTimestamps,
+): string {
+  const template = normalize(spec.template);
   const { annotations, ...metadata } = template.metadata ?? {};
   return digestOf([
     uid,
@@ -298,6 +308,12 @@ export function revisionOf({ metadata: { uid }, spec: { template } }: Controller
     template.spec,
   ]);
 }
+
+/** Whether a workload still has a revision that the baseline has stored. */
+export const hasRevision = (
+  { revision, formerRevision }: Workload,
+  stored: string | undefined,
+): boolean => stored !== undefined && (stored === revision || stored === formerRevision);
 
 function apiServiceAsWorkload({ metadata, spec, status }: ApiService): Workload {
   const available = status?.conditions?.find(({ type }) => type === "Available");
