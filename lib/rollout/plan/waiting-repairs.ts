@@ -9,11 +9,12 @@ import { replacedValuesOf, valuesIn } from "../halt/reverts.ts";
 import { baselineFor } from "../halt/take-baseline.ts";
 import { withoutTransitional } from "../health/between-nodes.ts";
 import { withoutAllowed } from "../health/faults.ts";
-import { type Baseline, haltedNodesIn, type ProposedChange } from "../model/baseline.ts";
+import type { Baseline, ProposedChange } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
+import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { imageIdOf } from "../model/node-state.ts";
-import { impactOf, waitsForPeers } from "../model/plan.ts";
 import { baselineIn, mayHaveJoined, type Observed } from "../observe/observe.ts";
+import { edit } from "../stop/remedy.ts";
 import type { NodeChanged } from "../stop/stop.ts";
 import { observedTroubleOf } from "./diagnosis/node-faults.ts";
 import type { PlannedNode } from "./node.ts";
@@ -25,6 +26,8 @@ export interface WaitingRepairs {
   readonly last: readonly string[];
   /** The changes that a broken or unverified node does not get yet (halt/blame.ts). */
   readonly blamed: readonly NodeChanged[];
+  /** Why an installation waits, and the ways out. */
+  readonly warnings: readonly Finding[];
 }
 
 /** Foresees which repairs wait for a regression. None do until the cluster's health is read. */
@@ -34,7 +37,7 @@ export function findWaitingRepairs(
 ): WaitingRepairs {
   const { observed, workFacts } = sources;
   const [baseline, health] = [baselineIn(observed), workFacts?.health];
-  if (!baseline || !health) return { last: [], blamed: [] };
+  if (!baseline || !health) return { last: [], blamed: [], warnings: [] };
   const allow = allowedNamesOf(sources);
   // A plan runs no probes, so it goes by their last results.
   const failedProbes = baseline.open
@@ -44,9 +47,10 @@ export function findWaitingRepairs(
     ...findRegressions(baselineFor(baseline, health), health, { allow }),
     ...withoutAllowed(withoutTransitional(failedProbes, allow), allow),
   ];
-  if (regressions.length === 0) return { last: [], blamed: [] };
+  if (regressions.length === 0) return { last: [], blamed: [], warnings: [] };
 
   const last = findWaitingInstalls(planned, baseline, regressions);
+  const warnings = last.map(warnOfWaitingInstall);
   const blamed: NodeChanged[] = [];
   for (const each of planned) {
     const { hostname } = each.node;
@@ -59,23 +63,26 @@ export function findWaitingRepairs(
     for (const { kind } of proposedChangesOf(each, observed).filter(isBlamed))
       blamed.push({ hostname, kind });
   }
-  return { last, blamed };
+  return { last, blamed, warnings };
 }
 
-/**
- * Lists the machines whose installation would bring a blamed value, and so follows the fixes. A fix
- * that disrupts its node cannot go first, because it waits for those machines.
- */
+function warnOfWaitingInstall(hostname: string): Finding {
+  const finding = warning(
+    "its installation has an edit that may have halted the rollout, so it waits until a fix works",
+    edit(
+      `Undo that edit, at least for ${hostname}, or fix it. If the fix waits for ${hostname} to ` +
+        `be back, set paused: true for ${hostname} during one run.`,
+    ),
+  );
+  return aboutNodes([hostname], finding);
+}
+
+/** Lists the machines whose installation would bring a blamed value, and so follows the fixes. */
 function findWaitingInstalls(
   planned: readonly PlannedNode[],
   baseline: Baseline,
   regressions: readonly Condition[],
 ): string[] {
-  const halted = haltedNodesIn(baseline);
-  const isAwaited = planned
-    .flatMap(({ tasks }) => tasks)
-    .some(({ action }) => halted.includes(action.hostname) && waitsForPeers(impactOf(action)));
-  if (isAwaited) return [];
   return planned.flatMap(({ node, tasks: [first] }) => {
     if (first?.action.type !== "install") return [];
     const hostnames = [node.hostname];

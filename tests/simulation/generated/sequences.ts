@@ -136,9 +136,10 @@ async function getOut(sim: Simulation, story: Sequence): Promise<string> {
   )
     for (const hostname of workers) recover(sim, hostname);
 
-  const first = await sim.up();
-  // Nothing shows that a fix works for a pod that has left its node.
-  const needsOverride = story.wayOut === "fix" && first.error.includes("has no pod there now");
+  const first = story.wayOut === "fix" ? await runFix(sim) : await sim.up();
+  // Nothing shows that a fix works for a pod that has left its node, or for a replaced node.
+  const isUnseen = /has no pod there now|on a node that does not answer/.test(first.error);
+  const needsOverride = story.wayOut === "fix" && isUnseen;
   const { outcome, error } = needsOverride ? await sim.up({ allow: oneRunNamesOf(first) }) : first;
   sim.assert(
     outcome === "succeeded",
@@ -147,4 +148,22 @@ async function getOut(sim: Simulation, story: Sequence): Promise<string> {
   sim.assert(sim.differences().length === 0, `success: ${sim.differences()}`);
   sim.assert(!sim.cluster.baseline, "clean: the baseline remains");
   return `after a sequence, ${story.wayOut === "undo" ? "undone" : "fixed"}`;
+}
+
+/**
+ * Runs the fix, which restarts the kubelet, and so waits for a replaced node. That node's
+ * installation waits for the fix, so the user pauses the node for one run, as phoebe advises.
+ */
+async function runFix(sim: Simulation) {
+  const run = await sim.up();
+  const replaced = workers.filter((each) =>
+    run.error.includes(`${each} (${sim.stack.node(each).address}) is in maintenance mode`),
+  );
+  if (replaced.length === 0) return run;
+  const spread = having(sim, "network").filter((each) => each !== "w1");
+  sim.assert(spread.length === 0, "sequence: the edit spreads before its fix has worked");
+  for (const hostname of replaced) sim.stack.node(hostname).paused = true;
+  await sim.up();
+  for (const hostname of replaced) recover(sim, hostname);
+  return sim.up();
 }

@@ -127,6 +127,46 @@ test.each([
   },
 );
 
+describe.each(["kubelet", "needsReboot"] as const)(
+  "if the halted node gets the disruptive edit %s, a replaced node",
+  (edit) => {
+    /** Runs until the edit waits for w2, and then pauses w2 for one run, as the stop advises. */
+    async function tryOnHalted(...others: "sysctl"[]) {
+      const sim = await haltedWithW2Replaced();
+      for (const patch of [edit, ...others]) sim.stack.patch(patch, "w1", "w2");
+      const run = await sim.up();
+      expectStopped(run, ["peer-down"]);
+      expect(run.error).toContain("To continue without w2, set paused: true");
+      expect(sim.history()).toContain("its installation has an edit that may have halted");
+      sim.stack.node("w2").paused = true;
+      await sim.up();
+      sim.stack.node("w2").paused = false;
+      return sim;
+    }
+
+    test("is installed once that edit has cured the halted node", async () => {
+      const sim = await tryOnHalted("sysctl");
+      expect(having(sim, "network")).toEqual(["w1"]);
+      await converge(sim);
+    });
+
+    test("is not installed if that edit is no fix, until the cause is undone", async () => {
+      const sim = await tryOnHalted();
+      expectStopped(await sim.up(), ["halted"]);
+      expect(having(sim, "network")).toEqual(["w1"]);
+      sim.stack.revert("network");
+      await converge(sim);
+    });
+
+    test("is installed in the same run if the cause is undone too", async () => {
+      const sim = await haltedWithW2Replaced();
+      sim.stack.patch(edit, "w1", "w2");
+      sim.stack.revert("network");
+      await converge(sim);
+    });
+  },
+);
+
 test("a replaced node waits while the halted node is paused", async () => {
   const sim = await haltedWithW2Replaced();
   sim.stack.node("w1").paused = true;
