@@ -200,10 +200,14 @@ export function asRegression(
   const failedBefore = failingIn({ lacking: excusedPodsOf(before, ["recovered"]) }).filter(
     (id) => hasWorked(baseline, id) || !changedNodesIn(baseline).includes(id),
   );
-  const newlyDown = down.filter(
-    ({ id, hostname }) => hostname !== undefined && !failedBefore.includes(id),
-  );
   const changed = changedNodesIn(baseline);
+  // A pod on a node that has been broken all along says nothing about the cause.
+  const wasDownWith = (node: string) =>
+    !hasWorked(baseline, node) && !changed.includes(node) && !before?.working.includes(node);
+  const newlyDown = down.filter(
+    ({ id, hostname }) =>
+      hostname !== undefined && !failedBefore.includes(id) && !wasDownWith(hostname),
+  );
   const isOfChangedRelease = belongsTo(releasesIn(baseline), workload);
   // An object, such as a NetworkPolicy, reaches the pods of every node.
   const hasChangedObject = releasesIn(baseline).some(isObjectName);

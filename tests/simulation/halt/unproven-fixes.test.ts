@@ -27,6 +27,18 @@ test.each(["breakPodsLive", "wrongClusterDns"] as const)(
   },
 );
 
+test("pausing the node on which a repair has done harm does not let the edit go on", async () => {
+  const sim = await withBrokenWorkers();
+  sim.stack.patch("breakPodsLive", ...workers);
+  expectFailed(await sim.up(), ["halted"]);
+  sim.stack.node("w1").paused = true;
+  expectFailed(await sim.up(), ["halted"]);
+  expect(having(sim, "breakPodsLive")).toEqual(["w1"]);
+  sim.stack.node("w1").paused = false;
+  sim.stack.revert("breakPodsLive");
+  await converge(sim);
+});
+
 test("a harmless edit that rides on a repair reaches all broken nodes", async () => {
   const sim = await withBrokenWorkers();
   sim.stack.patch("sysctl", ...workers);
