@@ -97,7 +97,7 @@ export const unfinishedReleasesIn = (baseline: Baseline | undefined): string[] =
   testsIn(baseline, "workloads").map(({ release }) => release);
 
 /** Lists the nodes that have to pass the core probes themselves, as a new node does. */
-export const newNodesIn = (baseline: Baseline): string[] =>
+export const newNodesIn = (baseline: Pick<Baseline, "open">): string[] =>
   testsIn(baseline, "probe").flatMap(({ hostname }) => hostname ?? []);
 
 /** A core probe that has yet to pass. A probe that could not run is no evidence. */

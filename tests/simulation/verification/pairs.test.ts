@@ -65,3 +65,26 @@ test("testing all pairs takes one server and one test pod on each node", async (
     hostnames.flatMap((each) => [each, each]),
   );
 });
+
+test("a new node whose patch cuts it off from one old node fails each run until the revert", async () => {
+  const sim = await storyCluster({ controlPlane: 3, workers: 2 });
+  sim.cluster.partitions.add({
+    breaks: "traffic",
+    cutsOff: (cause, victim) => has(cause, "network") && victim.hostname === "c2",
+  });
+  sim.addNode("w3");
+  sim.wait(120);
+  sim.stack.patch("network", "w3");
+  expectFailed(await sim.up(), "a new pod on c2");
+  expectFailed(await sim.up(), "a new pod");
+  sim.stack.revert("network");
+  await converge(sim);
+});
+
+test("an old node that no other node reaches does not fail a new node", async () => {
+  const sim = await storyCluster({ controlPlane: 3, workers: 3 });
+  sim.cluster.partitions.add({ breaks: "traffic", cutsOff: (cause) => cause.hostname === "w1" });
+  sim.addNode("w4");
+  sim.wait(120);
+  expect((await sim.up()).outcome).toBe("succeeded");
+});
