@@ -21,6 +21,7 @@ import {
 import { planReleases } from "../releases/plan.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
+import { type FindLostMembers, lostMemberFinder } from "../rollout/gates/cni-update.ts";
 import { isControlPlane } from "../rollout/model/declared.ts";
 import { applyOverrides, type Finding, warning } from "../rollout/model/finding.ts";
 import { attempt } from "../rollout/model/wait.ts";
@@ -105,7 +106,8 @@ export async function planStack(
     mode === "status"
       ? undefined
       : await planChangedReleases(context, stack, nodes, { apps, flux, absentObjects });
-  const ofCni = releases && (await checkOtherCni(client, stack, nodes, mayDryRun));
+  const ofCni =
+    releases && (await checkOtherCni(client, stack, nodes, mayDryRun, lostMemberFinder(context)));
   const sources = {
     ...nodes,
     runningSchematics,
@@ -124,6 +126,7 @@ async function checkOtherCni(
   stack: OpenedStack,
   { declared, observed, allowedForRun }: PlanSources,
   mayDryRun: boolean,
+  findLost: FindLostMembers,
 ): Promise<Finding[]> {
   if (!api) return [];
   const objects = mayDryRun ? listManagedObjects(stack).map(({ object }) => object) : [];
@@ -133,8 +136,10 @@ async function checkOtherCni(
   );
   const findings = await attempt(
     Promise.all([
-      checkManagedCni(api, objects),
-      edited ? checkInlineCni(api, edited.observedNode.active, edited.node.machineConfig) : [],
+      checkManagedCni(api, objects, findLost),
+      edited
+        ? checkInlineCni(api, edited.observedNode.active, edited.node.machineConfig, findLost)
+        : [],
     ]),
   );
   // The check is repeated right before the object is written.
@@ -146,7 +151,7 @@ async function checkOtherCni(
 
 /** Plans the releases that differ from their files. Undefined without a Kubernetes API. */
 async function planChangedReleases(
-  { signal }: RealContext,
+  context: RealContext,
   stack: OpenedStack,
   { mode, declared, observed, allowedForRun }: PlanSources,
   {
@@ -165,12 +170,18 @@ async function planChangedReleases(
     findOutdatedKubernetes(declared.nodes, observed, declared.kubernetesVersion) !== undefined;
   // While Flux has never synced, the run corrects such a release, and a warning says so.
   const releases = stack.releases.filter((each) => !flux?.outdated.includes(releaseKeyOf(each)));
-  return planReleases(connectApps(kubeconfig, { signal }), { ...stack, releases }, apps, {
-    allow: [...stack.allow, ...allowedForRun],
-    allowedForRun,
-    hasEarlierWork:
-      upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
-    mayReadCluster: mode === "up" || !areFilesUntrusted(),
-    repository: stack.repository,
-  });
+  return planReleases(
+    connectApps(kubeconfig, { signal: context.signal }),
+    { ...stack, releases },
+    apps,
+    {
+      allow: [...stack.allow, ...allowedForRun],
+      allowedForRun,
+      hasEarlierWork:
+        upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
+      mayReadCluster: mode === "up" || !areFilesUntrusted(),
+      repository: stack.repository,
+      findLostMembers: lostMemberFinder(context),
+    },
+  );
 }

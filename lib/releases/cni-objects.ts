@@ -7,7 +7,7 @@ import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
 import { mayBeCni, podSpecOf } from "../config/apps/workloads.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import { readAll } from "../machine-config/read.ts";
-import { findHastyCniUpdates } from "../rollout/gates/cni-update.ts";
+import { type FindLostMembers, findHastyCniUpdates } from "../rollout/gates/cni-update.ts";
 import type { Finding } from "../rollout/model/finding.ts";
 import { stringsIn } from "../util/values.ts";
 import type { AppsApi } from "./api.ts";
@@ -21,6 +21,7 @@ import { dryRun } from "./edited-objects.ts";
 export async function checkManagedCni(
   api: AppsApi,
   objects: readonly KubernetesObject[],
+  findLost?: FindLostMembers,
 ): Promise<Finding[]> {
   const updateOf = async (declared: KubernetesObject) => {
     const result = await dryRun(api, declared);
@@ -29,7 +30,7 @@ export async function checkManagedCni(
     return { object: named(result.applied), before: named(result.live) };
   };
   const updates = await Promise.all(objects.filter(mayBeCni).map(updateOf));
-  return findHastyCniUpdates(api, updates.flat(), "its manifest");
+  return findHastyCniUpdates(api, updates.flat(), "its manifest", findLost);
 }
 
 /**
@@ -38,7 +39,12 @@ export async function checkManagedCni(
  *
  * @throws {ClientError} If a request fails.
  */
-export function checkInlineCni(api: AppsApi, active: string, declared: string): Promise<Finding[]> {
+export function checkInlineCni(
+  api: AppsApi,
+  active: string,
+  declared: string,
+  findLost?: FindLostMembers,
+): Promise<Finding[]> {
   const earlier = new Map(inlineObjectsIn(active).map((each) => [identityOf(each), each]));
   const objects = inlineObjectsIn(declared);
   const altered = objects.filter((each) => !isDeepStrictEqual(each, earlier.get(identityOf(each))));
@@ -52,7 +58,7 @@ export function checkInlineCni(api: AppsApi, active: string, declared: string): 
     const before = earlier.get(identityOf(object));
     return isRestarted || altered.includes(object) ? { object, before, isRestarted } : [];
   });
-  return findHastyCniUpdates(api, updates, "the inline manifest");
+  return findHastyCniUpdates(api, updates, "the inline manifest", findLost);
 }
 
 function inlineObjectsIn(config: string): KubernetesObject[] {

@@ -18,7 +18,7 @@ import { readSetting, toPem } from "../../machine-config/read.ts";
 import { ApiError, failedAs, RetryableError } from "../../util/errors.ts";
 import { stringsIn, valueAt } from "../../util/values.ts";
 import { updateBaseline, writeBaseline } from "../gates/baseline/write.ts";
-import { assertCniPace, findHastyCniUpdates } from "../gates/cni-update.ts";
+import { assertCniPace, findHastyCniUpdates, lostMemberFinder } from "../gates/cni-update.ts";
 import { closeTests, openTests } from "../halt/open-tests.ts";
 import { controllerKinds, digestOf } from "../health/workloads.ts";
 import { type Baseline, emptyBaseline, testsIn } from "../model/baseline.ts";
@@ -104,7 +104,9 @@ export async function updateManifests(context: Context, peers: readonly NodeRef[
 
   if (due.length > 0) {
     const updates = due.map((object) => ({ object: { ...object } }));
-    await assertCniPace(context, (api) => findHastyCniUpdates(api, updates, "its manifest"));
+    await assertCniPace(context, (api) =>
+      findHastyCniUpdates(api, updates, "its manifest", lostMemberFinder(context)),
+    );
     await recordObjects(context, peers, names, true);
     // Without its digest, the next run applies an object whatever that run declares.
     const ids = altered.map(idOf);

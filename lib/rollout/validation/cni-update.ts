@@ -28,11 +28,15 @@ export interface ObjectUpdate {
 
 type Strategy = Controller["spec"]["updateStrategy"];
 
-/** @param source - Where the user edits the DaemonSet, such as a file. */
+/**
+ * @param source - Where the user edits the DaemonSet, such as a file.
+ * @param lost - The members of etcd that are not known to be healthy.
+ */
 export function checkCniUpdate(
   update: ObjectUpdate,
   running: RunningCni,
   source: string,
+  lost: readonly string[],
 ): Finding[] {
   const { live, memberCount, pods } = running;
   const strategy = strategyAfter(update, live);
@@ -42,7 +46,7 @@ export function checkCniUpdate(
 
   const { field, value, count } = paceOf(strategy, live.status?.desiredNumberScheduled ?? 0);
   const atOnce = Math.min(count, new Set(pods.map(({ spec }) => spec.nodeName)).size);
-  const spare = Math.floor((memberCount - 1) / 2);
+  const spare = Math.max(0, Math.floor((memberCount - 1) / 2) - lost.length);
   // One or two members can spare none, but an update cannot be slower than one node at a time.
   const limit = Math.max(1, spare);
   if (atOnce <= limit) return [];
@@ -50,7 +54,8 @@ export function checkCniUpdate(
   const name = namespacedNameOf(live);
   const message =
     `with ${field}: ${value}, the DaemonSet ${name} replaces the CNI on up to ${atOnce} of ` +
-    `${memberCount} control plane nodes at once, but etcd can lose ${spare || "none"}`;
+    `${memberCount} control plane nodes at once, but etcd can lose ${spare || "none"}` +
+    (lost.length > 0 ? ` more (not known to be healthy: ${lost.join(", ")})` : "");
   const advice =
     `In ${source}, set updateStrategy.rollingUpdate.${field} to ${limit} for that DaemonSet. ` +
     "That can be part of this edit.";

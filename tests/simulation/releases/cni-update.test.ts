@@ -83,3 +83,15 @@ test.each(["crashing", "silent"] as const)(
     expect(countNew()).toBe(0);
   },
 );
+
+test("a member of etcd that is down on a Ready node leaves one fewer to lose", async () => {
+  const { sim, countNew } = await withCni(2, 5);
+  sim.inject("etcdDown", "c5");
+  sim.wait(600);
+  declareChart(sim, "cilium", "crashing");
+  const run = await sim.up();
+  expectStopped(run, { check: "cni-at-once" });
+  expect(run.error).toContain("not known to be healthy: c5");
+  expect(run.error).toContain("set updateStrategy.rollingUpdate.maxUnavailable to 1");
+  expect(countNew()).toBe(0);
+});

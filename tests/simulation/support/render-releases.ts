@@ -1,6 +1,6 @@
 /** Stands in for lib/releases/plan.ts, which needs Helm: renders the edited releases, and checks them. */
 
-import { findHastyCniUpdates } from "../../../lib/rollout/gates/cni-update.ts";
+import { findHastyCniUpdates, lostMemberFinder } from "../../../lib/rollout/gates/cni-update.ts";
 import { allowedIn, type ReadContext } from "../../../lib/rollout/model/context.ts";
 import { aboutRelease, applyOverrides } from "../../../lib/rollout/model/finding.ts";
 import { orUnknown } from "../../../lib/rollout/model/wait.ts";
@@ -38,7 +38,9 @@ export async function planEditedReleases(
   const check = async (release: SimulatedRelease) => {
     const updates = renderDaemonSets(cluster, release);
     const client = context.kubernetes(api.address);
-    const findings = await orUnknown(findHastyCniUpdates(client, updates, "the values"));
+    const findings = await orUnknown(
+      findHastyCniUpdates(client, updates, "the values", lostMemberFinder(context)),
+    );
     return (findings ?? []).map((each) => aboutRelease(release.name, each));
   };
   const findings = (await Promise.all(edited.map(check))).flat();
