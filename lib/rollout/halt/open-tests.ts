@@ -12,7 +12,7 @@
  * | `verification` | a node's failed verification      | the node is seen to be verified            |
  * | `failure`      | a regression, or a failed probe   | one of the three things below happens      |
  *
- * **A halt ends when no failure stands.** Only three things end a failure:
+ * **A halt ends when no failure stands.** Three things end a failure of the rollout's making:
  *
  * 1. **A pass** where it has failed (`afterComparison`, `afterPasses`).
  * 2. **A revert** of every change that preceded it (`isCauseUndone`). Even then, a fault that is
