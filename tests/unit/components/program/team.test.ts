@@ -38,7 +38,11 @@ test.each([
     });
     const { plan } = await startTeamChecks(cluster)({
       plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
-      stack: { ...cluster, releases: [], bundle: { certs: { etcd: { key: "key" }, k8saggregator: { key: "key" } } } },
+      stack: {
+        ...cluster,
+        releases: [],
+        bundle: { certs: { etcd: { key: "key" }, k8saggregator: { key: "key" } } },
+      },
       declared: { nodes: [], cluster },
       observed: { nodes: new Map() },
       allowedForRun,
