@@ -5,7 +5,7 @@ import type { Partition } from "../clients/talos/api.ts";
 import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
-import { allowedIn, rememberDisruption } from "../rollout/model/context.ts";
+import { overridesIn, rememberDisruption } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { note, warn } from "../rollout/model/events.ts";
 import { applyOverrides, prevents, refusedStopOf } from "../rollout/model/finding.ts";
@@ -117,7 +117,7 @@ export async function readIdentifiedMachine(
 }
 
 function assertKnownTalos(context: Context, node: NodeRef, versions: readonly string[]): void {
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const refusals = applyOverrides(refuseUnknownTalos(versions), allowed).filter(prevents);
   if (refusals.length > 0) throw new StopError(refusedStopOf(node, refusals));
 }

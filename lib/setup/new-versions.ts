@@ -2,6 +2,7 @@
 import { UserError } from "../util/errors.ts";
 import {
   findIncompatibility,
+  maxUpgradeMinors,
   minorOf,
   sortVersions,
   supportedTalos,
@@ -14,13 +15,6 @@ import { defaultVersions, previousKubernetes } from "./tool-releases.ts";
 export type StackVersions = Omit<NewStack["versions"], "talosContract">;
 
 type BootedMachine = Pick<Machine, "address" | "talosVersion" | "disks">;
-
-/**
- * How many minor versions Talos's installer can upgrade a host by.
- *
- * @see `MinimumHostUpgradeVersion` in https://github.com/siderolabs/talos/tree/v1.15.0/pkg/machinery/compatibility
- */
-const maxUpgradeMinors = 2;
 
 const newestOf = (versions: readonly string[]) => sortVersions(versions).at(-1);
 

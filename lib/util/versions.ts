@@ -49,6 +49,13 @@ export const knownTalos = {
  */
 export const supportedTalos = { oldest: "v1.13", newest: knownTalos.newest };
 
+/**
+ * How many minor versions Talos's installer can upgrade a host by.
+ *
+ * @see `MinimumHostUpgradeVersion` in https://github.com/siderolabs/talos/tree/v1.15.0/pkg/machinery/compatibility
+ */
+export const maxUpgradeMinors = 2;
+
 /** Whether a version's minor version has a row. A prerelease counts as its minor version. */
 export const isKnownTalos = (talosVersion: string) =>
   talosMinors.some(({ talos }) => talos === truncateToMinor(talosVersion));

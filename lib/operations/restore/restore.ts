@@ -16,7 +16,7 @@ import {
 } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
 import { runWatched } from "../../rollout/gates/watch-waits.ts";
-import { allowedIn, type Context } from "../../rollout/model/context.ts";
+import { type Context, overridesIn } from "../../rollout/model/context.ts";
 import {
   isControlPlane,
   type NodeSpec,
@@ -248,7 +248,7 @@ async function assertMachineFits(context: Context, node: NodeSpec): Promise<void
     if (found?.state === "maintenance") return found;
     throw new RetryableError(found?.state === "unreachable" ? found.reason : "it has a config");
   });
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const findings = applyOverrides(checkBlankMachine(node, machine), allowed, node.hostname);
   if (findings.some(prevents)) throw new StopError(refusedStopOf(node, findings.filter(prevents)));
 }

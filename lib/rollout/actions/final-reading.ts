@@ -6,7 +6,7 @@
 import { describeAction, describeFinding } from "../format/plan.ts";
 import { assertRestoreFinished } from "../gates/unfinished-restore.ts";
 import { retryUnlessMet, unansweredBy } from "../model/conditions.ts";
-import { allowedIn, type Context } from "../model/context.ts";
+import { type Context, overridesIn } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { prevents } from "../model/finding.ts";
 import type { Approval } from "../model/step.ts";
@@ -42,8 +42,7 @@ export async function assertAsDeclared(
     // A run that has postponed an upgrade has failed before its last step.
     postponed: { talos: false, kubernetes: false },
     outdatedKubernetes: undefined,
-    allow: allowedIn(context),
-    allowedForRun: context.overrides.allow,
+    ...overridesIn(context),
   };
   await assertRestoreFinished(context, nodes, inputs.observed);
 

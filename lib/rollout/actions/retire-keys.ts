@@ -15,7 +15,7 @@ import {
 import { abbreviate, pluralize } from "../../util/strings.ts";
 import { ensureRecentSnapshot, takeSnapshot } from "../gates/snapshot.ts";
 import { waitForStaticPodRendering } from "../gates/static-pods.ts";
-import { allowedIn, type Context } from "../model/context.ts";
+import { allowedIn, type Context, overridesIn } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { applyOverrides, refusal, refusedStopOf } from "../model/finding.ts";
 import { skippedGates } from "../model/skips.ts";
@@ -72,7 +72,7 @@ export async function retireKeys(
 /** The only way on may be the override, because the key itself can keep an API server down. */
 function outageStop(context: Context, node: NodeRef) {
   const message = "it would lose an encryption key while no API server can rewrite the objects";
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const findings = [refusal("key-in-use", message, keepKey)];
   return refusedStopOf(node, applyOverrides(findings, allowed, node.hostname));
 }

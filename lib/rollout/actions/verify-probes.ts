@@ -13,6 +13,7 @@ import {
   coreProbes,
   failing,
   isBroken,
+  isCoreProbe,
 } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -132,7 +133,7 @@ export class VerificationProbes {
     this.#unrequired ??= await tryUnrequiredProbes(this.#context, this.#probed, required);
   }
 
-  /** Tells the baseline which probes the node has passed with its change (halt/evidence.ts). */
+  /** Tells the baseline which probes the node has passed with its change (halt/open-tests.ts). */
   async recordPassed(beforeWrite?: () => Promise<void>): Promise<void> {
     const { baseline, onlyMakesRoom } = this.#expected;
     if (!baseline || !this.#unrequired) return;
@@ -148,7 +149,7 @@ export class VerificationProbes {
       (each) =>
         isFirstTest &&
         showsFailure(each) &&
-        coreProbes.includes(each.type) &&
+        isCoreProbe(each.type) &&
         hasWorkedAnywhere(baseline, each.type),
     );
     const required = typesOf([...passedIn(results), ...lacking]);
@@ -159,7 +160,7 @@ export class VerificationProbes {
   /** Stores the probes that still fail, so that a later run cannot pass them for lack of room. */
   async recordFailed(faults: readonly Condition[]): Promise<void> {
     const { baseline, isRollback } = this.#expected;
-    const failed = failing(faults).filter(({ type }) => coreProbes.some((it) => it === type));
+    const failed = failing(faults).filter(({ type }) => isCoreProbe(type));
     if (baseline && !isRollback) await recordFailures(this.#context, failed);
   }
 

@@ -2,8 +2,8 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { mayBeCni } from "../../config/apps/workloads.ts";
-import { allowedIn, type ReadContext } from "../model/context.ts";
-import { applyOverrides, type Finding, labeled, prevents } from "../model/finding.ts";
+import { overridesIn, type ReadContext } from "../model/context.ts";
+import { applyOverrides, blockedStopOf, type Finding, prevents } from "../model/finding.ts";
 import { orUnknown } from "../model/wait.ts";
 import { readRunningCni } from "../observe/cni-update.ts";
 import { checkMembers, readMembership } from "../observe/etcd.ts";
@@ -59,12 +59,7 @@ export async function assertCniPace(
   context: ReadContext,
   check: (api: KubernetesClient) => Promise<Finding[]>,
 ): Promise<void> {
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const refusals = applyOverrides(await withApi(context, check), allowed).filter(prevents);
-  if (refusals.length === 0) return;
-  throw new StopError({
-    code: "blocked",
-    facts: refusals.map((each) => labeled(each, each.message)),
-    remedies: refusals.flatMap(({ remedies }) => remedies),
-  });
+  if (refusals.length > 0) throw new StopError(blockedStopOf(refusals));
 }

@@ -1,6 +1,6 @@
 /** The `drivers` gate, which applies the rule of validation/unchecked-storage.ts. */
 
-import { allowedIn, type ReadContext } from "../model/context.ts";
+import { overridesIn, type ReadContext } from "../model/context.ts";
 import { refusedStopOf } from "../model/finding.ts";
 import { findNode } from "../model/node-names.ts";
 import { listNodes, withApi } from "../observe/kubernetes.ts";
@@ -27,7 +27,7 @@ export async function assertDriversChecked(
     const kubeNodes = drivers.length > 0 ? await listNodes(api) : [];
     return { drivers, members: rebooted.filter((node) => findNode(kubeNodes, node)) };
   });
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const refusals = checkUncheckedDrivers(drivers, members.length, allowed, remedies);
   const [, second] = members;
   if (second && refusals.length > 0) throw new StopError(refusedStopOf(second, refusals));

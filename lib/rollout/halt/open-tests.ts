@@ -54,6 +54,7 @@ import {
   type ConditionType,
   coreProbes,
   hostnamesIn,
+  isCoreProbe,
   isProbe,
   type KnownFault,
   nodeSubject,
@@ -192,7 +193,7 @@ export function afterPasses(
   values: readonly string[] = [],
 ): Baseline {
   const testedValues = { ...baseline.testedValues };
-  for (const { type } of passes.filter((pass) => coreProbes.some((type) => type === pass.type)))
+  for (const { type } of passes.filter((pass) => isCoreProbe(pass.type)))
     testedValues[type] = [...new Set([...(testedValues[type] ?? []), ...values])];
   const tested = passes.length > 0 ? { ...baseline, testedValues } : baseline;
   const hasPassed = (type?: ConditionType, hostname?: string) =>

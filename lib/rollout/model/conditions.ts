@@ -113,6 +113,9 @@ export const allProbes = Object.keys(probeNames) as readonly ProbeType[];
 /** A pod starts, reaches another node and the API's Service, and resolves a name. */
 export const coreProbes: readonly ProbeType[] = ["PodStarts", "PodReachable", "NamesResolve"];
 
+export const isCoreProbe = (type: ConditionType): type is ProbeType =>
+  coreProbes.some((each) => each === type);
+
 export const isProbe = ({ type }: Pick<Condition, "type">) => Object.hasOwn(probeNames, type);
 
 /**

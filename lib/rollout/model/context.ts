@@ -9,6 +9,7 @@ import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
 import type { Stop } from "../stop/stop.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { ProgressEvent } from "./events.ts";
+import type { Allowed } from "./finding.ts";
 
 /** This computer's clock, which measures all waits. */
 interface Clock {
@@ -84,6 +85,12 @@ export const allowedIn = ({ cluster, overrides }: Pick<ReadContext, "cluster" | 
   ...cluster.allow,
   ...overrides.allow,
 ];
+
+/** Returns the overrides in the form that `applyOverrides` takes. */
+export const overridesIn = (context: Pick<ReadContext, "cluster" | "overrides">): Allowed => ({
+  allow: allowedIn(context),
+  allowedForRun: context.overrides.allow,
+});
 
 /** The clients and settings needed to observe a cluster. Its Talos client is read-only. */
 export interface ReadContext {

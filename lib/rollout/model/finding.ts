@@ -128,8 +128,11 @@ export const refusedStopOf = (node: StopNode, refusals: readonly Finding[]): Sto
   remedies: refusals.flatMap(({ remedies }) => remedies),
 });
 
+const withHostnames = ({ hostnames, message }: Finding) =>
+  hostnames.length > 0 ? `${hostnames.join(", ")}: ${message}` : message;
+
 export const blockedStopOf = (blockers: readonly Finding[]): Stop => ({
   code: "blocked",
-  facts: blockers.map((each) => labeled(each, `${each.hostnames.join(", ")}: ${each.message}`)),
+  facts: blockers.map((each) => labeled(each, withHostnames(each))),
   remedies: blockers.flatMap(({ remedies }) => remedies),
 });

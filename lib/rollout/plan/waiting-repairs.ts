@@ -5,7 +5,7 @@ import { findSignsOfHarm } from "../halt/blame.ts";
 import { classifyChange } from "../halt/halt.ts";
 import { isFailedProbe } from "../halt/open-tests.ts";
 import { findRegressions } from "../halt/regressions.ts";
-import { replacedValuesOf, valuesIn } from "../halt/reverts.ts";
+import { installationOf, replacedValuesOf } from "../halt/reverts.ts";
 import { baselineFor } from "../halt/take-baseline.ts";
 import { withoutTransitional } from "../health/between-nodes.ts";
 import { withoutAllowed } from "../health/faults.ts";
@@ -85,10 +85,8 @@ function findWaitingInstalls(
 ): string[] {
   return planned.flatMap(({ node, tasks: [first] }) => {
     if (first?.action.type !== "install") return [];
-    const hostnames = [node.hostname];
-    const set = [imageIdOf(node), ...valuesIn(first.config)];
-    const change = { kind: "install", hostnames, replaced: [], set } as const;
-    return findSignsOfHarm(baseline, regressions, change).length > 0 ? hostnames : [];
+    const change = installationOf(node, first.config);
+    return findSignsOfHarm(baseline, regressions, change).length > 0 ? node.hostname : [];
   });
 }
 

@@ -148,7 +148,7 @@ export function warnOfUntested(context: Context, results: ProbeResult[]): void {
  * The probes that a node has to pass after its change: those that passed before. A new node has
  * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
  * probe. Its kubelet is not probed, because a new cluster gets its certificate approver later. Its
- * network is tested at the end of the run, when the cluster has DNS (halt/evidence.ts).
+ * network is tested at the end of the run, when the cluster has DNS (halt/open-tests.ts).
  */
 export const probesAfter = (before: HealthSnapshot | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);

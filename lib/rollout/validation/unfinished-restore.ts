@@ -2,7 +2,7 @@
 
 import { commandLine, shellWord } from "../../util/command-line.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { type Finding, labeled, refusal } from "../model/finding.ts";
+import { blockedStopOf, type Finding, refusal } from "../model/finding.ts";
 import { runbook } from "../stop/catalog.ts";
 import { command } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
@@ -19,8 +19,5 @@ export function refuseUnfinishedRestore(hostnames: readonly string[]): Finding {
 }
 
 /** The same as a stop, for a step or a command. */
-export function unfinishedRestoreStop(hostnames: readonly string[]): Stop {
-  const finding = refuseUnfinishedRestore(hostnames);
-  const facts = [labeled(finding, finding.message)];
-  return { code: "blocked", facts, remedies: finding.remedies };
-}
+export const unfinishedRestoreStop = (hostnames: readonly string[]): Stop =>
+  blockedStopOf([refuseUnfinishedRestore(hostnames)]);
