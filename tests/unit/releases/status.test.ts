@@ -98,7 +98,7 @@ test("a release whose Deployment has no pods is not ready", async () => {
   const annotations = { "meta.helm.sh/release-name": "app" };
   const deployment = {
     metadata: { name: "dns", namespace: "system", generation: 1, annotations },
-    spec: { replicas: 2 },
+    spec: { replicas: 2, template: {} },
     status: { observedGeneration: 1 },
   };
   const status = await statusIn(
@@ -118,7 +118,10 @@ test.each([
     "meta.helm.sh/release-name": "app",
     "meta.helm.sh/release-namespace": "system",
   };
-  const deployment = { metadata: { ...metadata, name, annotations }, spec: { replicas: 1 } };
+  const deployment = {
+    metadata: { ...metadata, name, annotations },
+    spec: { replicas: 1, template: {} },
+  };
   const api = clusterWith([revision(1, "deployed", { ...byProvider, manifest })], {
     [`${workloads}/deployments`]: [deployment],
   });
