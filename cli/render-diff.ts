@@ -1,5 +1,5 @@
 /** `phoebe render --diff`: compares machine configs with those of another commit. */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempDisposableSync, readFileSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { execa } from "execa";
@@ -58,18 +58,17 @@ export async function withCheckout<T>(
     if (status !== 0) throw new UserError(`Cannot compare with ${commit}: ${stderr.trim()}`);
     return stdout.replace(/\n$/, "");
   };
-  const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
-  const checkout = join(folder, "checkout");
+  using folder = mkdtempDisposableSync(join(tmpdir(), "phoebe-render-"));
+  const checkout = join(folder.path, "checkout");
   try {
     const prefix = git(argv`rev-parse --show-prefix`);
     git(argv`worktree add --quiet --detach ${checkout} ${commit}`);
-    return await compare(join(checkout, prefix), folder, cancelSignal);
+    return await compare(join(checkout, prefix), folder.path, cancelSignal);
   } catch (error) {
     cancelSignal.throwIfAborted();
     throw error;
   } finally {
     removeWorktree(projectRoot, checkout);
-    rmSync(folder, { recursive: true, force: true });
   }
 }
 

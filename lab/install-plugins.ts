@@ -2,7 +2,14 @@
  * Installs Pulumi's official plugins. One that cannot be downloaded is replaced by its stand-in
  * from `lab/plugins`, or by a program from `lab/tools`.
  */
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempDisposableSync,
+  renameSync,
+  rmSync,
+  statSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { argv } from "../lib/clients/arguments.ts";
 import { ProgramError, runProgram } from "../lib/clients/process.ts";
@@ -64,21 +71,19 @@ export async function installPlugins(
 async function download(pulumi: string, home: string, plugin: Plugin): Promise<void> {
   const { name, version, server } = plugin;
   mkdirSync(join(home, "plugins"), { recursive: true, mode: 0o700 });
-  const temporary = mkdtempSync(join(home, "download-"));
+  using temporary = mkdtempDisposableSync(join(home, "download-"));
   const source = server ? argv`--server ${server}` : undefined;
   const args = argv`plugin install resource ${name} ${version} ${source}`;
-  const env = { ...process.env, PULUMI_HOME: temporary, PULUMI_SKIP_UPDATE_CHECK: "true" };
+  const env = { ...process.env, PULUMI_HOME: temporary.path, PULUMI_SKIP_UPDATE_CHECK: "true" };
   try {
     await withStatus(`Downloading the ${name} plugin`, `Downloaded the ${name} plugin`, () =>
       runProgram(pulumi, args, { env, timeout: 900 }),
     );
     const target = dirname(executableOf(home, plugin));
     rmSync(target, { recursive: true, force: true });
-    renameSync(dirname(executableOf(temporary, plugin)), target);
+    renameSync(dirname(executableOf(temporary.path, plugin)), target);
   } catch (error) {
     if (!(error instanceof ProgramError)) throw error;
     log(`Could not download the ${name} plugin: ${error.message}`);
-  } finally {
-    rmSync(temporary, { recursive: true, force: true });
   }
 }

@@ -3,7 +3,7 @@
  * fresh clone needs no build step. With `--check`, fails if the committed SDK is out of date.
  */
 import {
-  mkdtempSync,
+  mkdtempDisposableSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -43,17 +43,13 @@ async function generateSources(): Promise<Files> {
 }
 
 async function compile(sources: Files): Promise<Files> {
-  const folder = mkdtempSync(join(tmpdir(), "sdk-"));
-  try {
-    symlinkSync(join(packageRoot, "node_modules"), join(folder, "node_modules"));
-    writeFiles(join(folder, "source"), Object.entries(sources));
-    const config = { compilerOptions, files: ["source/index.ts"] };
-    writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(config));
-    await execa("tsc", { cwd: folder, preferLocal: true, stdio: "inherit" });
-    return readFiles(join(folder, "output"));
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  using folder = mkdtempDisposableSync(join(tmpdir(), "sdk-"));
+  symlinkSync(join(packageRoot, "node_modules"), join(folder.path, "node_modules"));
+  writeFiles(join(folder.path, "source"), Object.entries(sources));
+  const config = { compilerOptions, files: ["source/index.ts"] };
+  writeFileSync(join(folder.path, "tsconfig.json"), JSON.stringify(config));
+  await execa("tsc", { cwd: folder.path, preferLocal: true, stdio: "inherit" });
+  return readFiles(join(folder.path, "output"));
 }
 
 /** Drops the generated manifest's build script and development dependencies. */

@@ -5,9 +5,8 @@ import {
   constants,
   globSync,
   mkdirSync,
-  mkdtempSync,
+  mkdtempDisposableSync,
   realpathSync,
-  rmSync,
   truncateSync,
   writeFileSync,
 } from "node:fs";
@@ -74,44 +73,42 @@ async function encryptDuring<T>(
   target: string,
 ): Promise<T> {
   // After SIGKILL, this folder may hold a snapshot that was being taken. GitHub empties RUNNER_TEMP.
-  const backupDir = mkdtempSync(join(process.env.RUNNER_TEMP || tmpdir(), "phoebe-snapshots-"));
+  using backupDir = mkdtempDisposableSync(
+    join(process.env.RUNNER_TEMP || tmpdir(), "phoebe-snapshots-"),
+  );
   const encrypt = (name: string, output: string) => {
     // A .sops.yaml could add recipients, or exempt the content from encryption.
     const options = argv`--age ${recipient} --input-type binary --output-type json`;
-    const args = argv`--config /dev/null encrypt ${options} --output ${output} ${join(backupDir, name)}`;
+    const args = argv`--config /dev/null encrypt ${options} --output ${output} ${join(backupDir.path, name)}`;
     return runProgram("sops", args, { timeout: 600 });
   };
   const encrypted = new Set<string>();
   const encryptNew = async () => {
-    for (const name of globSync("*.db", { cwd: backupDir })) {
+    for (const name of globSync("*.db", { cwd: backupDir.path })) {
       if (encrypted.has(name)) continue;
       mkdirSync(target, { recursive: true });
       await encrypt(name, join(target, `${name}.sops`));
       encrypted.add(name);
       // Keep the empty file, because its name tells the later steps that a recent snapshot exists.
-      truncateSync(join(backupDir, name));
+      truncateSync(join(backupDir.path, name));
     }
   };
 
-  try {
-    writeFileSync(join(backupDir, "sample"), "sample");
-    await encrypt("sample", join(backupDir, "sample.sops")).catch((error: Error) => {
-      throw refusal(`SOPS cannot encrypt snapshots: ${error.message}`);
-    });
+  writeFileSync(join(backupDir.path, "sample"), "sample");
+  await encrypt("sample", join(backupDir.path, "sample.sops")).catch((error: Error) => {
+    throw refusal(`SOPS cannot encrypt snapshots: ${error.message}`);
+  });
 
-    const running = run(backupDir);
-    const ended = Promise.allSettled([running]).then(() => true);
-    // A failure must not end the command while Pulumi runs. The last attempt reports it.
-    while (!(await Promise.race([ended, setTimeout(pollIntervalMs, false, { ref: false })])))
-      await encryptNew().catch(() => {});
-    await encryptNew().catch((error: Error) => {
-      throw new UserError(
-        `An etcd snapshot of this run is lost, because SOPS failed: ${error.message}\n` +
-          `Take a new one with ${commandLine("backup")}.`,
-      );
-    });
-    return await running;
-  } finally {
-    rmSync(backupDir, { recursive: true, force: true });
-  }
+  const running = run(backupDir.path);
+  const ended = Promise.allSettled([running]).then(() => true);
+  // A failure must not end the command while Pulumi runs. The last attempt reports it.
+  while (!(await Promise.race([ended, setTimeout(pollIntervalMs, false, { ref: false })])))
+    await encryptNew().catch(() => {});
+  await encryptNew().catch((error: Error) => {
+    throw new UserError(
+      `An etcd snapshot of this run is lost, because SOPS failed: ${error.message}\n` +
+        `Take a new one with ${commandLine("backup")}.`,
+    );
+  });
+  return await running;
 }

@@ -1,6 +1,6 @@
 /** Passes a secret to a program that opens its file several times, without storing the secret. */
 import { execFileSync } from "node:child_process";
-import { constants, mkdtempSync, openSync, renameSync, rmSync } from "node:fs";
+import { constants, mkdtempDisposableSync, openSync, renameSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,8 +12,8 @@ const pollMilliseconds = 5;
  * is in a private folder, and holds nothing once this process is gone.
  */
 export async function withNamedPipe<T>(text: string, use: (path: string) => Promise<T>) {
-  const folder = mkdtempSync(join(tmpdir(), "phoebe-"));
-  const path = join(folder, "input");
+  using folder = mkdtempDisposableSync(join(tmpdir(), "phoebe-"));
+  const path = join(folder.path, "input");
   let timer: NodeJS.Timeout | undefined;
   try {
     replacePipe(path);
@@ -30,7 +30,6 @@ export async function withNamedPipe<T>(text: string, use: (path: string) => Prom
     });
   } finally {
     clearInterval(timer);
-    rmSync(folder, { recursive: true, force: true });
   }
 }
 

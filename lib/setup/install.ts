@@ -4,7 +4,7 @@
  * Whatever the package's name is, the project's dependency is called `phoebe`. The user's program
  * and each step's command import that name, so they stay the same if the package is renamed.
  */
-import { cpSync, existsSync, globSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, globSync, mkdtempDisposableSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { UserError } from "../util/errors.ts";
@@ -77,19 +77,15 @@ function addPulumiSdk(root: string, own: Manifest): void {
 async function writeTarball(root: string, own: Manifest): Promise<string> {
   const cache = join(root, "node_modules/.cache");
   makeFolder(cache);
-  const staging = mkdtempSync(join(cache, "package-"));
-  try {
-    await (isSourceCheckout ? packClone(staging) : packInstalled(staging, own));
-    const [packed = ""] = globSync("*.tgz", { cwd: staging });
-    const content = readExternalFile(join(staging, packed));
-    // Every build has the same version until a release. The digest makes npm notice an update.
-    const tarball = `phoebe-${own.version}-${sha256(content).slice(0, 8)}.tgz`;
-    if (isIgnored(root, tarball)) addIgnorePatterns(root, ["!/phoebe-*.tgz"]);
-    writeAtomically(join(root, tarball), content);
-    return tarball;
-  } finally {
-    rmSync(staging, { recursive: true });
-  }
+  using staging = mkdtempDisposableSync(join(cache, "package-"));
+  await (isSourceCheckout ? packClone(staging.path) : packInstalled(staging.path, own));
+  const [packed = ""] = globSync("*.tgz", { cwd: staging.path });
+  const content = readExternalFile(join(staging.path, packed));
+  // Every build has the same version until a release. The digest makes npm notice an update.
+  const tarball = `phoebe-${own.version}-${sha256(content).slice(0, 8)}.tgz`;
+  if (isIgnored(root, tarball)) addIgnorePatterns(root, ["!/phoebe-*.tgz"]);
+  writeAtomically(join(root, tarball), content);
+  return tarball;
 }
 
 async function packClone(destination: string): Promise<void> {

@@ -3,7 +3,7 @@
  * not contact a cluster.
  */
 
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Arguments, argv } from "../arguments.ts";
@@ -38,23 +38,19 @@ const timeoutSeconds = 300;
 
 /** Downloads a chart archive, and checks that Helm can load it. */
 export async function pullChart(address: ChartAddress, signal?: AbortSignal): Promise<Buffer> {
-  const folder = mkdtempSync(join(tmpdir(), "phoebe-chart-"));
-  try {
-    const source = address.repository.startsWith("oci://")
-      ? registryArguments(address)
-      : await repositoryArguments(address, folder, signal);
-    const destination = mkdtempSync(join(folder, "archive-"));
-    await runProgram("helm", argv`pull ${source} --destination=${destination}`, {
-      timeout: timeoutSeconds,
-      signal,
-    });
+  using folder = mkdtempDisposableSync(join(tmpdir(), "phoebe-chart-"));
+  const source = address.repository.startsWith("oci://")
+    ? registryArguments(address)
+    : await repositoryArguments(address, folder.path, signal);
+  const destination = mkdtempSync(join(folder.path, "archive-"));
+  await runProgram("helm", argv`pull ${source} --destination=${destination}`, {
+    timeout: timeoutSeconds,
+    signal,
+  });
 
-    const archive = join(destination, readdirSync(destination)[0] ?? "");
-    await runProgram("helm", argv`show chart ${archive}`);
-    return readFileSync(archive);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  const archive = join(destination, readdirSync(destination)[0] ?? "");
+  await runProgram("helm", argv`show chart ${archive}`);
+  return readFileSync(archive);
 }
 
 function registryArguments({

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseJson } from "../../util/stored.ts";
@@ -95,22 +95,18 @@ export class Helm {
   }
 
   async #run(namespace: string, args: Arguments, options: { inputs?: string[]; timeout: number }) {
-    const folder = mkdtempSync(join(tmpdir(), "phoebe-helm-"));
-    const kubeconfig = join(folder, "kubeconfig");
-    try {
-      writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
-      return await runProgram(
-        "helm",
-        argv`${args} --namespace=${namespace} --kubeconfig=${kubeconfig}`,
-        {
-          ...options,
-          env: this.#environment(),
-          signal: this.#signal,
-        },
-      );
-    } finally {
-      rmSync(folder, { recursive: true, force: true });
-    }
+    using folder = mkdtempDisposableSync(join(tmpdir(), "phoebe-helm-"));
+    const kubeconfig = join(folder.path, "kubeconfig");
+    writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
+    return await runProgram(
+      "helm",
+      argv`${args} --namespace=${namespace} --kubeconfig=${kubeconfig}`,
+      {
+        ...options,
+        env: this.#environment(),
+        signal: this.#signal,
+      },
+    );
   }
 
   /**

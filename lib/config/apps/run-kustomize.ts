@@ -12,7 +12,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { devNull, tmpdir } from "node:os";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";
@@ -91,15 +91,11 @@ export function runKustomize(
   options: BuildOptions = {},
 ): BuiltObject[] {
   const { file } = kustomization;
-  const folder = mkdtempSync(join(tmpdir(), "phoebe-kustomize-"));
-  try {
-    const copy = new Copy(root, folder, options);
-    const target = join(folder, copy.addKustomization(kustomization, { isOutermost: true }));
-    const stdout = cachedOutput(copy.digest(), () => runKubectl(file, copy, target));
-    return splitOutput(stdout, (origin) => copy.findSource(origin) ?? kustomization);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using folder = mkdtempDisposableSync(join(tmpdir(), "phoebe-kustomize-"));
+  const copy = new Copy(root, folder.path, options);
+  const target = join(folder.path, copy.addKustomization(kustomization, { isOutermost: true }));
+  const stdout = cachedOutput(copy.digest(), () => runKubectl(file, copy, target));
+  return splitOutput(stdout, (origin) => copy.findSource(origin) ?? kustomization);
 }
 
 function runKubectl(file: string, copy: Copy, target: string): string {

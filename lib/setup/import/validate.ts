@@ -1,5 +1,5 @@
 /** Loads an imported stack as `phoebe validate` does. */
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readStack, type Stack } from "../../config/load.ts";
@@ -38,21 +38,19 @@ export async function assertNodesValid(
     missingSchematics: readonly string[];
   },
 ): Promise<void> {
-  const root = mkdtempSync(join(tmpdir(), "phoebe-import-"));
+  using root = mkdtempDisposableSync(join(tmpdir(), "phoebe-import-"));
   try {
-    mkdirSync(join(root, "stacks", name, "patches"), { recursive: true });
+    mkdirSync(join(root.path, "stacks", name, "patches"), { recursive: true });
     for (const [file, text] of imported.files)
-      writeAtomically(join(root, "stacks", name, file), text);
+      writeAtomically(join(root.path, "stacks", name, file), text);
     // A command is not run here, and needs no copy of the secrets.
     const settings = { ...imported.stack, apps: [], secrets: { command: ["false"] } };
-    await readImportedStack(root, name, settings, imported.missingSchematics);
+    await readImportedStack(root.path, name, settings, imported.missingSchematics);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     throw new UserError(
       "Nothing was written, because the stack would be invalid. Fix this in the machine configs, " +
         `on the nodes or in copies that you import as files:\n${error.message}`,
     );
-  } finally {
-    rmSync(root, { recursive: true, force: true });
   }
 }
