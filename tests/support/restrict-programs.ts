@@ -33,7 +33,7 @@ process.env.PATH = folder;
 process.env.LAB_TOOLS = join(folder, "tools");
 process.env.XDG_CACHE_HOME = join(folder, "cache");
 
-function assertNoToolRan(): void {
+export function assertNoToolRan(): void {
   if (!existsSync(callLog)) return;
   const calls = readFileSync(callLog, "utf8");
   rmSync(callLog);

@@ -1,8 +1,10 @@
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
+import { assertNoToolRan } from "../support/restrict-programs.ts";
 
-test.fails("a unit test fails if it runs talosctl, although it ignores the result", () => {
+test("the check after each unit test fails if talosctl ran, although the result was ignored", () => {
   spawnSync("talosctl", ["version", "--client"]);
+  expect(assertNoToolRan).toThrow("because it runs:\ntalosctl version");
 });
 
 test("a unit test does not find the computer's other programs", () => {

@@ -357,14 +357,22 @@ describe("during a change, the lease", () => {
 
 test("a second run that has to plan again leaves the cordon of phoebe reboot", async () => {
   const sim = await Simulation.running();
+  const second = Promise.withResolvers<Awaited<ReturnType<Simulation["up"]>>>();
   sim.after(
     () => sim.recordOf("c3").unverified !== undefined,
     () => {
       sim.stack.patch("label", "c3");
-      sim.startConcurrentUp();
+      second.resolve(sim.startConcurrentUp());
     },
   );
-  await sim.reboot("c3");
+  let wasCordoned = false;
+  sim.before("reboot c3", () => {
+    wasCordoned = sim.isCordoned("c3");
+  });
+  const reboot = await sim.reboot("c3");
+  expect(wasCordoned).toBe(true);
+  expect(reboot.changes).toEqual(["drain c3", "reboot c3"]);
+  expect((await second.promise).changes).toEqual(["applyConfig c3 no-reboot"]);
 });
 
 test.each([

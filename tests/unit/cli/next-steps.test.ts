@@ -76,6 +76,8 @@ test.each([
   writeScript(join(bin, "pulumi"), [`echo "$*" > ${bin}/arguments`, `exit ${exitCode}`]);
   vi.stubEnv("PATH", `${bin}:${process.env.PATH}`);
   vi.stubEnv("PULUMI_CONFIG_PASSPHRASE", "example");
+  using write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
   expect(startProject().commands).toEqual(commands);
+  expect(write).toHaveBeenCalledWith(expect.stringContaining("Selecting the Pulumi stack home."));
   expect(readText(bin, "arguments")).toBe("stack select --create --stack home\n");
 });
