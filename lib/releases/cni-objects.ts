@@ -1,12 +1,9 @@
 /** Checks the pace of the update of a CNI that is no Helm release (validation/cni-update.ts). */
 
 import { isDeepStrictEqual } from "node:util";
-import { YAMLError } from "yaml";
-import { parseRendered } from "../config/apps/rendered.ts";
+import { inlineObjectsIn } from "../config/apps/rendered.ts";
 import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
 import { mayBeCni, podSpecOf } from "../config/apps/workloads.ts";
-import { documentsIn } from "../machine-config/parse.ts";
-import { readAll } from "../machine-config/read.ts";
 import { type FindLostMembers, findHastyCniUpdates } from "../rollout/gates/cni-update.ts";
 import type { Finding } from "../rollout/model/finding.ts";
 import { stringsIn } from "../util/values.ts";
@@ -59,16 +56,4 @@ export function checkInlineCni(
     return isRestarted || altered.includes(object) ? { object, before, isRestarted } : [];
   });
   return findHastyCniUpdates(api, updates, "the inline manifest", findLost);
-}
-
-function inlineObjectsIn(config: string): KubernetesObject[] {
-  return readAll(documentsIn(config), "inlineManifests").flatMap((text) => {
-    try {
-      return parseRendered(String(text)).map(({ object }) => object);
-    } catch (error) {
-      // Talos renders no object from such a manifest either.
-      if (error instanceof YAMLError) return [];
-      throw error;
-    }
-  });
 }

@@ -1,5 +1,7 @@
 /** Parses manifests that other programs wrote: Helm's output, and those in a machine config. */
-import { parse, type ScalarTag } from "yaml";
+import { parse, type ScalarTag, YAMLError } from "yaml";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
 import { kubernetesTags } from "../../util/yaml-dialect.ts";
 import type { KubernetesObject } from "./types.ts";
 
@@ -45,5 +47,18 @@ export function parseRendered(output: string, containing = ""): RenderedObject[]
       .flatMap((content) => (Array.isArray(content?.items) ? content.items : [content]))
       .filter((object) => typeof object?.kind === "string" && object.metadata)
       .map((object) => ({ object, isTemplate }));
+  });
+}
+
+/** Lists the objects of a machine config's inline manifests. */
+export function inlineObjectsIn(config: string): KubernetesObject[] {
+  return readAll(documentsIn(config), "inlineManifests").flatMap((text) => {
+    try {
+      return parseRendered(String(text)).map(({ object }) => object);
+    } catch (error) {
+      // Talos renders no object from such a manifest either.
+      if (error instanceof YAMLError) return [];
+      throw error;
+    }
   });
 }

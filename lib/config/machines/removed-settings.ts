@@ -98,6 +98,25 @@ function settingsIn(config: string): { path: string; component: string; name: st
   );
 }
 
+/** Lists the APIs that one minor version, such as `1.37`, has removed. */
+export const apisRemovedIn = (minor: string) =>
+  Object.keys(removedByMinor[minor] ?? {}).flatMap((name) => {
+    const [, group, version, kind] = /^(\S+)\/(\w+) (\w+)$/.exec(name) ?? [];
+    return group && version && kind ? { group, version, kind } : [];
+  });
+
+/** Says which version has removed an object's API, and what replaces it. Undefined if none has. */
+export function findApiRemoval(
+  { apiVersion, kind }: Pick<KubernetesObject, "apiVersion" | "kind">,
+  kubernetesVersion: string,
+): string | undefined {
+  const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
+  if (!minor) return undefined;
+  const successor = removedByMinor[minor]?.[`${apiVersion} ${kind}`];
+  const advice = successor ? `use ${successor}` : "it has no replacement, so remove the object";
+  return `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${advice}`;
+}
+
 /**
  * Checks manifests for removed APIs.
  *
@@ -108,12 +127,9 @@ export function checkRemovedApis(
   kubernetesVersion: string,
   locations: ReadonlyMap<KubernetesObject, string>,
 ): void {
-  const problems = [...locations].flatMap(([{ apiVersion, kind }, path]): Problem[] => {
-    const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
-    if (!minor) return [];
-    const successor = removedByMinor[minor]?.[`${apiVersion} ${kind}`];
-    const detail = successor ? `use ${successor}` : "it has no replacement, so remove the object";
-    return [{ path, detail: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${detail}` }];
+  const problems = [...locations].flatMap(([object, path]): Problem[] => {
+    const detail = findApiRemoval(object, kubernetesVersion);
+    return detail ? [{ path, detail }] : [];
   });
   if (problems.length > 0)
     throw new ConfigError(

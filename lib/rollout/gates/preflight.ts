@@ -17,6 +17,7 @@ import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonRemedies, withFailedCopies } from "./storage.ts";
 import { assertDriversChecked } from "./unchecked-storage.ts";
 import { assertRestoreFinished } from "./unfinished-restore.ts";
+import { assertRemovedApisUnused } from "./upgrade-checks.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -25,6 +26,7 @@ const maxFailedReads = 3;
  * Watches each problem that would stop the run until its trend is known (model/stall.ts). A problem
  * that clears or makes progress passes, as does storage that may be recovering. If Kubernetes does
  * not answer, everything passes. That is safe, because the gates run before each change anyway.
+ * No gate checks for removed APIs, so that check needs an answer.
  *
  * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
@@ -64,7 +66,10 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
     endsAt: () => Math.min(deadline, trendsOf.stallsAt()),
     code: "preflight",
   });
-  if (stalled.length === 0) return;
+  if (stalled.length === 0) {
+    if (scope.uncheckedUpgrade) await assertRemovedApisUnused(context, scope.uncheckedUpgrade);
+    return;
+  }
 
   const stops = await joinStorageStops(context, stalled, scope);
   const mayBeDueToCordon = stops.some(

@@ -12,10 +12,11 @@ import { warnOfLostData } from "./bootstrap.ts";
 import type { Changes } from "./changes.ts";
 import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
+import { upgradeToCheck } from "./upgrade-checks.ts";
 
 /**
  * Returns the changes to check. Undefined if no node reboots, none is missed, etcd keeps quorum,
- * and no restore is unfinished.
+ * no restore is unfinished, and the plan has checked the APIs that an upgrade removes.
  *
  * @param purpose - `preview` is for a preview, and includes the repairs. `step` is for the
  *   `preflight` step, which runs after the repairs and so leaves them out.
@@ -36,7 +37,11 @@ export function preflightScopeOf(
   const stopped = hostnamesOf(actions.filter(stopsEtcd));
   const losesQuorum = members.length === 2 && members.some((name) => stopped.includes(name));
   const { staleWorkers = [] } = sources.observed;
-  if ([...rebooted, ...absent, ...staleWorkers].length === 0 && !losesQuorum) return undefined;
+  const uncheckedUpgrade = sources.workFacts?.upgrade?.removedApis
+    ? undefined
+    : upgradeToCheck(sources, changes)?.minorUpgrade;
+  const hasNodes = [...rebooted, ...absent, ...staleWorkers].length > 0;
+  if (!hasNodes && !losesQuorum && !(purpose === "step" && uncheckedUpgrade)) return undefined;
   const refsOf = (hostnames: readonly string[]) =>
     declared.nodes.filter(({ hostname }) => hostnames.includes(hostname)).map(refOf);
   const pausedRepairs = changes.paused
@@ -51,6 +56,7 @@ export function preflightScopeOf(
     ...(lacksDrivers(sources, changes) && {
       uncheckedReboots: refsOf(hostnamesOf(changes.actions.filter(reboots))),
     }),
+    ...(uncheckedUpgrade && { uncheckedUpgrade }),
     ...(staleWorkers.length > 0 && { staleWorkers: refsOf(staleWorkers) }),
     ...(needsRestore && { needsRestore }),
     ...(losesQuorum && { twoMembers: etcd.source }),

@@ -1,0 +1,122 @@
+/** Tries the objects that a Kubernetes upgrade applies after the last node. It changes nothing. */
+
+import pMap from "p-map";
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { ManifestObject } from "../../clients/talos/api.ts";
+import { inlineObjectsIn } from "../../config/apps/rendered.ts";
+import { findApiRemoval } from "../../config/machines/removed-settings.ts";
+import { deploysCni, deploysCoreDns, deploysKubeProxy } from "../../machine-config/addons.ts";
+import { manifestEditsIn } from "../../machine-config/bootstrap-manifests.ts";
+import { imageIn } from "../../machine-config/kubernetes-versions.ts";
+import { overlaps } from "../../machine-config/lookup.ts";
+import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import { ApiError, RetryableError } from "../../util/errors.ts";
+import { memoize } from "../../util/memoize.ts";
+import { valueAt } from "../../util/values.ts";
+import type { ReadContext } from "../model/context.ts";
+import { hideQuotedValues } from "../model/show-changes.ts";
+import { attempt } from "../model/wait.ts";
+import { findDeployer, findManifestPath, namespaceOf, sendManifest } from "./manifest-objects.ts";
+import type { RunningNode } from "./running.ts";
+
+/** An object that did not pass, as `<kind>/[<namespace>/]<name>`, and why. It quotes no secret. */
+export type ManifestProblem = { readonly name: string; readonly reason: string } & (
+  | { readonly type: "removed" | "unknown" }
+  /** `isEdited` means that the run's edit may change the object, which Talos has yet to render. */
+  | { readonly type: "rejected"; readonly isEdited: boolean }
+);
+
+/** The add-ons that Talos renders itself, and the names of their objects. */
+const addons = [
+  { setting: "coreDns", isOn: deploysCoreDns, names: /^((system:)?coredns|kube-dns)$/ },
+  { setting: "proxy", isOn: deploysKubeProxy, names: /^kube-proxy(-config-\w+)?$/ },
+  { setting: "cni", isOn: deploysCni, names: /^(kube-)?flannel(-cfg)?$/ },
+] as const;
+
+const idOf = (object: ManifestObject) =>
+  [object.kind, namespaceOf(object), object.metadata.name].join("/");
+
+/**
+ * Predicts what a node renders once it has its declared config, from what it renders now. Inline
+ * manifests are taken as declared, an add-on that is switched off is left out, and kube-proxy gets
+ * its new image. Only Talos knows what any other edit renders.
+ */
+function predictObjects(rendered: readonly ManifestObject[], active: string, declared: string) {
+  const inline = inlineObjectsIn(declared) as ManifestObject[];
+  const replaced = new Set([...(inlineObjectsIn(active) as ManifestObject[]), ...inline].map(idOf));
+  const edits = manifestEditsIn(active, declared);
+  const editsUrls = changesBetween(active, declared).some(({ path }) =>
+    overlaps(path, "manifestUrls"),
+  );
+  const others = rendered.flatMap((object) => {
+    if (replaced.has(idOf(object))) return [];
+    const addon = addons.find(
+      ({ isOn, names }) => isOn(documentsIn(active)) && names.test(object.metadata.name),
+    );
+    if (!addon) return { object, isEdited: editsUrls };
+    if (!addon.isOn(documentsIn(declared))) return [];
+    const isEdited = edits.some(({ path }) => overlaps(path, addon.setting));
+    return { object: withProxyImage(object, imageIn(declared, "kube-proxy")), isEdited };
+  });
+  return [...others, ...inline.map((object) => ({ object, isEdited: false }))];
+}
+
+function withProxyImage(object: ManifestObject, image: string | undefined): ManifestObject {
+  if (!image || idOf(object) !== "DaemonSet/kube-system/kube-proxy") return object;
+  const copy = structuredClone(object);
+  const containers = valueAt(copy.spec, "template", "spec", "containers") as { name: string }[];
+  for (const container of containers)
+    if (container.name === "kube-proxy") Object.assign(container, { image });
+  return copy;
+}
+
+/**
+ * Offers each object to the API server's dry run, which runs its validation and its webhooks.
+ *
+ * @param member - A control plane node that has joined.
+ * @param kubernetesVersion - The version to which the run upgrades.
+ */
+export async function tryManifests(
+  { talos }: ReadContext,
+  api: KubernetesClient,
+  { node, observedNode: { active } }: RunningNode,
+  kubernetesVersion: string,
+): Promise<ManifestProblem[]> {
+  const rendered = await attempt(talos.manifests(node.address));
+  if (rendered instanceof RetryableError)
+    return [{ type: "unknown", name: "all objects", reason: rendered.message }];
+  const discovery = { find: memoize((path: string) => api.find<never>(path)) };
+
+  const findRejection = async (object: ManifestObject) => {
+    // A kind or a namespace that is missing may come from an earlier object of the manifests.
+    const path = await findManifestPath(discovery, object);
+    if (!path) return undefined;
+    const error = await sendManifest(api, path, object, "dry run").catch((error) => {
+      if (error instanceof ApiError && error.status === 404) return undefined;
+      throw error;
+    });
+    // The upgrade leaves an object alone that another tool deploys.
+    return error && !(await findDeployer(api, path)) ? error : undefined;
+  };
+  const explain = (object: ManifestObject, error: Error) => {
+    if (!(error instanceof ApiError)) return error.message;
+    const reason = object.kind === "Secret" ? `HTTP ${error.status}` : error.reason;
+    return hideQuotedValues(error.invalidFields.join("; ") || reason, [active, node.machineConfig]);
+  };
+  const tryObject = async ({ object, isEdited }: (typeof objects)[number]) => {
+    const { kind, metadata } = object;
+    const name = [kind, metadata.namespace, metadata.name].filter(Boolean).join("/");
+    // Sending such an object would also count as a request for its API (removed-apis.ts).
+    const removal = findApiRemoval(object, kubernetesVersion);
+    if (removal)
+      return isEdited ? [] : [{ type: "removed", name, reason: removal } satisfies ManifestProblem];
+    // A rejection is returned, and any other failure is thrown.
+    const result = await attempt(findRejection(object).then((rejection) => ({ rejection })));
+    const problem = (error: Error) => ({ name, reason: explain(object, error) });
+    if (result instanceof RetryableError) return [{ type: "unknown" as const, ...problem(result) }];
+    const { rejection } = result;
+    return rejection ? [{ type: "rejected" as const, isEdited, ...problem(rejection) }] : [];
+  };
+  const objects = predictObjects(rendered, active, node.machineConfig);
+  return (await pMap(objects, tryObject, { concurrency: 8 })).flat();
+}

@@ -1,0 +1,105 @@
+/**
+ * The checks of a Kubernetes upgrade that ask the API servers. They only apply before the first
+ * node has the new version, so that they never keep an upgrade from being finished or reverted.
+ */
+
+import { inlineObjectsIn } from "../../config/apps/rendered.ts";
+import { identityOf } from "../../config/apps/types.ts";
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { abbreviate } from "../../util/strings.ts";
+import { isOlder, minorOf } from "../../util/versions.ts";
+import { isControlPlane, refOf } from "../model/declared.ts";
+import { applyOverrides, type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
+import type { MinorUpgrade } from "../model/minor-upgrade.ts";
+import type { ManifestProblem } from "../observe/manifest-dry-run.ts";
+import type { RemovedApi } from "../observe/removed-apis.ts";
+import { type RunningNode, runningNodes } from "../observe/running.ts";
+import { edit, repair } from "../stop/remedy.ts";
+import { checkRemovedApiUse } from "../validation/removed-apis.ts";
+import type { Changes } from "./changes.ts";
+import { allowedNamesOf, type PlanSources } from "./sources.ts";
+
+/** What the API servers have said about an upgrade that has not begun. */
+export interface UpgradeFacts {
+  /** Absent for a patch version, and if a request has failed. The `preflight` step then asks. */
+  readonly removedApis?: readonly RemovedApi[];
+  readonly manifestProblems: readonly ManifestProblem[];
+}
+
+/** An upgrade that no control plane node has yet. */
+interface UpgradeToCheck {
+  readonly to: string;
+  /** The node whose manifests are tried. */
+  readonly member: RunningNode;
+  readonly minorUpgrade?: MinorUpgrade;
+}
+
+/** Returns the run's upgrade, unless it has begun or goes back. */
+export function upgradeToCheck(
+  { declared, observed }: PlanSources,
+  { kubernetesUpgrade }: Changes,
+): UpgradeToCheck | undefined {
+  const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
+  const [member] = members;
+  if (!kubernetesUpgrade || !member) return undefined;
+  const { to } = kubernetesUpgrade;
+  const versions = members.flatMap(
+    ({ observedNode }) => versionIn(observedNode.active, "kube-apiserver") ?? [],
+  );
+  if (!versions.every((version) => isOlder(version, to))) return undefined;
+  if (versions.some((version) => minorOf(version) === minorOf(to))) return { to, member };
+
+  const names = [...declared.apps, ...inlineObjectsIn(member.node.machineConfig).map(identityOf)];
+  const minorUpgrade = {
+    minor: `1.${minorOf(to)}`,
+    members: members.map(({ node }) => refOf(node)),
+    declaredKinds: [...new Set(names.map((name) => name.replace(/\/.*/s, "")))],
+  };
+  return { to, member, minorUpgrade };
+}
+
+/** Returns the refusals and warnings that follow from `WorkFacts.upgrade`. */
+export function checkUpgrade(sources: PlanSources, changes: Changes): Finding[] {
+  const facts = sources.workFacts?.upgrade;
+  if (!facts) return [];
+  const { removedApis = [], manifestProblems } = facts;
+  const minorUpgrade = upgradeToCheck(sources, changes)?.minorUpgrade;
+  const untried = manifestProblems.filter(({ type }) => type === "unknown");
+  const findings = [
+    ...(minorUpgrade ? checkRemovedApiUse(minorUpgrade, removedApis) : []),
+    ...manifestProblems.flatMap((problem) => judgeManifest(problem) ?? []),
+    ...(untried.length > 0 ? [warnOfUntried(untried)] : []),
+  ];
+  const { allowedForRun } = sources;
+  return applyOverrides(findings, { allow: allowedNamesOf(sources), allowedForRun });
+}
+
+function judgeManifest(problem: ManifestProblem): Finding | undefined {
+  const { name, reason } = problem;
+  switch (problem.type) {
+    case "unknown":
+      return undefined;
+    case "removed":
+      return refusal(
+        "removed-api",
+        `${name} is in Talos's manifests, and ${reason}`,
+        edit("Correct the manifest in the patch that adds it."),
+      );
+    case "rejected":
+      return refusalIf(
+        { check: "rejected-manifest", subject: name },
+        !problem.isEdited,
+        `the upgrade applies Talos's manifests again, and Kubernetes rejects ${name}` +
+          `${problem.isEdited ? " as it is before this edit" : ""}: ${reason}`,
+        repair("Change the object in the cluster, or the policy that rejects it."),
+        edit("Correct the object's manifest in your patches, or switch that manifest off."),
+      );
+  }
+}
+
+/** A manifest that fails later costs only another run, so a failed dry run refuses nothing. */
+const warnOfUntried = (untried: readonly ManifestProblem[]) =>
+  warning(
+    "the upgrade applies Talos's manifests again, and the dry run has failed for " +
+      `${abbreviate(untried.map(({ name }) => name))}: ${untried[0]?.reason}`,
+  );
