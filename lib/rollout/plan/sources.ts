@@ -12,6 +12,7 @@ import type { DriverUse } from "../observe/storage/drivers.ts";
 import type { Symptoms } from "../observe/symptoms.ts";
 import type { RejectedConfig } from "./dry-run.ts";
 import type { Limits } from "./limits.ts";
+import type { UpgradeFacts } from "./upgrade-checks.ts";
 
 /** The input of `plan`. It holds machine configs with their secrets: never print or store it. */
 export interface PlanSources {
@@ -70,6 +71,7 @@ export interface WorkFacts {
   /** Whether the cluster has a storage system that the `storage` gate waits for. */
   readonly hasReplicatedStorage?: boolean;
   readonly cni?: ObservedCni;
+  readonly upgrade?: UpgradeFacts;
   /** Only read for a preview, and after a halt. */
   readonly health?: ClusterHealth;
   /** Only read for a preview. */
