@@ -27,7 +27,8 @@ export async function findDeployer(
   path: string,
 ): Promise<string | undefined> {
   const live = await api.find<{ metadata?: Metadata }>(path);
-  return live?.metadata?.managedFields?.find(({ manager = "" }) => deployers.test(manager))?.manager;
+  return live?.metadata?.managedFields?.find(({ manager = "" }) => deployers.test(manager))
+    ?.manager;
 }
 
 /**

@@ -69,7 +69,11 @@ export async function readRemovedApis(
     .filter(({ name, labels }) => name !== deprecatedRequests || labels.removed_release === minor);
   const announced = samples
     .filter(({ name }) => name === deprecatedRequests)
-    .map(({ labels: { group = "", version = "", resource = "" } }) => ({ group, version, resource }));
+    .map(({ labels: { group = "", version = "", resource = "" } }) => ({
+      group,
+      version,
+      resource,
+    }));
   const known = apisRemovedIn(minor);
   const groups = new Set([...announced, ...known].map(({ group }) => group));
   const served = (await Promise.all([...groups].map((group) => listServed(api, group)))).flat();

@@ -7,17 +7,16 @@ import { inlineObjectsIn } from "../../config/apps/rendered.ts";
 import { identityOf } from "../../config/apps/types.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { isOlder, minorOf } from "../../util/versions.ts";
-import { isControlPlane, refOf } from "../model/declared.ts";
+import { isOlder, minorOf, truncateToMinor } from "../../util/versions.ts";
+import { type Declared, isControlPlane, refOf } from "../model/declared.ts";
 import { applyOverrides, type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { MinorUpgrade } from "../model/minor-upgrade.ts";
 import type { ManifestProblem } from "../observe/manifest-dry-run.ts";
+import type { Observed } from "../observe/observe.ts";
 import type { RemovedApi } from "../observe/removed-apis.ts";
 import { type RunningNode, runningNodes } from "../observe/running.ts";
 import { edit, repair } from "../stop/remedy.ts";
 import { checkRemovedApiUse } from "../validation/removed-apis.ts";
-import type { Changes } from "./changes.ts";
-import { allowedNamesOf, type PlanSources } from "./sources.ts";
 
 /** What the API servers have said about an upgrade that has not begun. */
 export interface UpgradeFacts {
@@ -25,6 +24,15 @@ export interface UpgradeFacts {
   readonly removedApis?: readonly RemovedApi[];
   readonly manifestProblems: readonly ManifestProblem[];
 }
+
+/** The parts of a plan's sources, and of its changes, that these checks use. */
+interface Sources {
+  readonly declared: Declared;
+  readonly observed: Observed;
+  readonly allowedForRun: readonly string[];
+  readonly workFacts?: { readonly upgrade?: UpgradeFacts };
+}
+type Changes = { readonly kubernetesUpgrade: { readonly to: string } | undefined };
 
 /** An upgrade that no control plane node has yet. */
 interface UpgradeToCheck {
@@ -36,7 +44,7 @@ interface UpgradeToCheck {
 
 /** Returns the run's upgrade, unless it has begun or goes back. */
 export function upgradeToCheck(
-  { declared, observed }: PlanSources,
+  { declared, observed }: Sources,
   { kubernetesUpgrade }: Changes,
 ): UpgradeToCheck | undefined {
   const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
@@ -51,7 +59,7 @@ export function upgradeToCheck(
 
   const names = [...declared.apps, ...inlineObjectsIn(member.node.machineConfig).map(identityOf)];
   const minorUpgrade = {
-    minor: `1.${minorOf(to)}`,
+    minor: truncateToMinor(to).slice(1),
     members: members.map(({ node }) => refOf(node)),
     declaredKinds: [...new Set(names.map((name) => name.replace(/\/.*/s, "")))],
   };
@@ -59,7 +67,7 @@ export function upgradeToCheck(
 }
 
 /** Returns the refusals and warnings that follow from `WorkFacts.upgrade`. */
-export function checkUpgrade(sources: PlanSources, changes: Changes): Finding[] {
+export function checkUpgrade(sources: Sources, changes: Changes): Finding[] {
   const facts = sources.workFacts?.upgrade;
   if (!facts) return [];
   const { removedApis = [], manifestProblems } = facts;
@@ -70,8 +78,9 @@ export function checkUpgrade(sources: PlanSources, changes: Changes): Finding[] 
     ...manifestProblems.flatMap((problem) => judgeManifest(problem) ?? []),
     ...(untried.length > 0 ? [warnOfUntried(untried)] : []),
   ];
-  const { allowedForRun } = sources;
-  return applyOverrides(findings, { allow: allowedNamesOf(sources), allowedForRun });
+  const { declared, allowedForRun } = sources;
+  const allow = [...declared.cluster.allow, ...allowedForRun];
+  return applyOverrides(findings, { allow, allowedForRun });
 }
 
 function judgeManifest(problem: ManifestProblem): Finding | undefined {

@@ -61,6 +61,12 @@ test.each([
     /1.35 .* kubelet does not start/,
   ],
   [
+    "refuses a flag that the oldest versions have removed",
+    "v1.33.0",
+    "cluster: { apiServer: { extraArgs: { cloud-provider: external } } }",
+    /1.33 no longer accepts kube-apiserver --cloud-provider/,
+  ],
+  [
     "accepts a flag that only another component removed",
     "v1.37.3",
     "cluster: { apiServer: { extraArgs: { containerd: a } } }",
