@@ -9,6 +9,8 @@ import {
   formatRebuild,
   type Rebuild,
 } from "../lib/releases/rebuild/check.ts";
+import { declareOffline } from "../lib/rollout/declare-offline.ts";
+import { warnOfTrustdProxy } from "../lib/rollout/validation/proxy.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { printJson } from "../lib/util/output.ts";
 import { projectRoot } from "../lib/util/paths.ts";
@@ -89,6 +91,7 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
         warning ?? [],
         readStackConfig(projectRoot, ref.file).warnings,
         stack.warnings,
+        warnOfTrustdProxy(declareOffline(stack)),
         previousToolWarnings(projectRoot, ref.file, stack),
       ].flat(),
       secrets: options.secrets ? "readable" : undefined,

@@ -42,7 +42,8 @@ export function proxyFor(target: URL, env = process.env): URL | undefined {
   throw new UserError(`${variable} must be an http://, https:// or socks5:// URL.`);
 }
 
-function isExempt(target: URL, noProxy: string): boolean {
+/** Whether a destination is reached directly, with this value of NO_PROXY. */
+export function isExempt(target: URL, noProxy: string): boolean {
   const host = hostOf(target);
   if (isLoopback(host)) return true;
   return noProxy

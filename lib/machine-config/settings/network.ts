@@ -173,6 +173,10 @@ export const networkRows = {
     forms: { since: "v1.14", generated: { document: ["ResolverConfig"] } },
     appliedLive: true,
   },
+  forwardsPodDns: {
+    legacy: "machine.features.hostDNS.forwardKubeDNSToHost",
+    document: "ResolverConfig.hostDNS.forwardKubeDNSToHost",
+  },
   nameservers: {
     legacy: "machine.network.nameservers",
     document: "ResolverConfig.nameservers",

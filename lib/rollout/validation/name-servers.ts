@@ -1,7 +1,8 @@
-/** Finds configs with which a node cannot boot unless the cluster already runs. */
+/** Checks edits of name servers: whether a node still boots, and which pods keep the old ones. */
 
 import type { DhcpServer } from "../../clients/talos/api.ts";
 import { findClusterSubnet } from "../../machine-config/cluster-subnets.ts";
+import { modeOf } from "../../machine-config/impact.ts";
 import {
   configuresLegacyLink,
   enablesDhcp,
@@ -9,8 +10,10 @@ import {
   nameServersIn,
 } from "../../machine-config/network.ts";
 import { needsDnsForTime } from "../../machine-config/next-boot.ts";
-import { documentsIn } from "../../machine-config/parse.ts";
-import { type Finding, refusal } from "../model/finding.ts";
+import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import { editsPodUpstream } from "../../machine-config/pod-dns.ts";
+import type { NodeSpec } from "../model/declared.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
 import type { ObservedServers } from "../observe/machine-facts.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
 import { edit } from "../stop/remedy.ts";
@@ -57,6 +60,19 @@ function refuseDeadlock(config: string, servers: ObservedServers): Finding[] {
       "all its name servers would run in the cluster, and it needs one to find its time server. " +
         "After a power cut, the kubelet would wait for the time, so no name server would start",
       edit("Add a name server outside the cluster, or list a time server by its IP address."),
+    ),
+  ];
+}
+
+/** Says what an edit of the name servers that pods get does to running pods (actions/dns-pods.ts). */
+export function warnOfPodUpstream(node: NodeSpec, active: string): Finding[] {
+  const { machineConfig, talosVersion } = node;
+  if (!editsPodUpstream(active, machineConfig)) return [];
+  if (modeOf(changesBetween(active, machineConfig), talosVersion) === "reboot") return [];
+  return [
+    warning(
+      "pods get other name servers, so its CoreDNS pods are replaced, one at a time. Other pods " +
+        "with hostNetwork or dnsPolicy: Default keep the previous ones until they are replaced",
     ),
   ];
 }
