@@ -2,6 +2,7 @@
 
 import pMap from "p-map";
 import type { Partition } from "../clients/talos/api.ts";
+import { findUnsignedData } from "../rollout/gates/blank-disks.ts";
 import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
@@ -14,12 +15,14 @@ import { attempt, waitFor } from "../rollout/model/wait.ts";
 import {
   findDataLosses,
   measureLosses,
+  type PartitionWipe,
   type WipeCommand,
 } from "../rollout/observe/data/inventory.ts";
 import { consentNameOf, type DataLoss, detailsOf } from "../rollout/observe/data/loss.ts";
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import type { PinnedNode } from "../rollout/observe/pin.ts";
+import { awaitsCreation, readBoot } from "../rollout/observe/volumes.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { refuseAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterStop, otherNodeStop } from "../rollout/validation/identity.ts";
@@ -47,7 +50,19 @@ export type AskConsent = (plan: WipePlan) => Promise<void>;
 
 /** Lists, with sizes, the data that a command would destroy. */
 export async function listLosses(context: Context, command: WipeCommand): Promise<DataLoss[]> {
-  return measureLosses(context, command, await findDataLosses(context, command));
+  const losses = await findDataLosses(context, command);
+  for (const wipe of command.wipes) losses.push(...(await findUnsignedDataAtBoot(context, wipe)));
+  return measureLosses(context, command, losses);
+}
+
+/** Reads the disks on which a node creates a missing volume, if it boots its config after a wipe. */
+async function findUnsignedDataAtBoot(context: Context, { node, machine, erased }: PartitionWipe) {
+  if (erased.length === 0 || erased.some(({ label }) => label === "STATE")) return [];
+  const read = () => readBoot(context, node.address, machine.config);
+  const { placements } = await waitFor(context, `the disks of ${nameOf(node)}`, read, {
+    code: "data-unknown",
+  });
+  return findUnsignedData(context, node, machine.config, placements.filter(awaitsCreation));
 }
 
 /**

@@ -2,6 +2,7 @@
 import { expect } from "vitest";
 import { stringify } from "yaml";
 import type { ApplyOptions } from "../../lib/clients/talos/api.ts";
+import { busyBoxImage } from "../../lib/rollout/probes/checks.ts";
 import { authenticatedRequests, expectFailures } from "./requests.ts";
 import {
   type Clauses,
@@ -162,6 +163,13 @@ export const changes: Clauses = {
       await expectFailures({ pullImage }, "unavailable");
       await expectFailures({ install, upgrade }, "rejected");
     });
+  },
+
+  async "a container tells a disk with data from one that it cannot read"({ talos, w1 }) {
+    const read = (device: string) => talos.beginsWithZeros(w1.address, device, busyBoxImage);
+    const systemDisk = await talos.systemDisk(w1.address);
+    expect(await read(systemDisk?.dev_path ?? "")).toBe(false);
+    await expectFailures({ missing: () => read("/dev/missing") }, "unavailable");
   },
 
   async "an installation takes effect at the next boot"(subject) {

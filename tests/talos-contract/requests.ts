@@ -2,6 +2,7 @@
 import { expect } from "vitest";
 import type { TalosClient } from "../../lib/clients/talos/api.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
+import { busyBoxImage } from "../../lib/rollout/probes/checks.ts";
 import { ClientError, type FailureKind } from "../../lib/util/errors.ts";
 import type { Subject } from "./subject.ts";
 
@@ -80,6 +81,7 @@ export function authenticatedRequests(
     diagnostics: () => talos.diagnostics(address),
     applyConfig: () => talos.applyConfig(address, machineConfig, { mode: "no-reboot" }),
     pullImage: () => talos.pullImage(address, { reference: installerImage, namespace: "system" }),
+    beginsWithZeros: () => talos.beginsWithZeros(address, "/dev/sda", busyBoxImage),
     install: () => talos.install(address, installerImage),
     upgrade: () => talos.upgrade(address, installerImage, { kexec: true, force: false }),
     reboot: () => talos.reboot(address),

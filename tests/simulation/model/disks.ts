@@ -1,6 +1,9 @@
 /** A fake machine's disks, and what is written on them. `volumes.ts` has what Talos does there. */
 import type { Disk as BlockDevice, DiskContent } from "../../../lib/clients/talos/api.ts";
+import { talosctlError } from "../../../lib/clients/talos/errors.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
 import type { KeySlots } from "./luks.ts";
+import type { Machine } from "./machine.ts";
 import { bytesOf, GiB, MiB } from "./volume-specs.ts";
 
 /** A filesystem, with the files that a test has put there. */
@@ -42,8 +45,12 @@ const attachments = {
   nvmeOf: { transport: "nvme", bus_path: "/virtual", model: "SPDK bdev Controller" },
 };
 
-/** The filesystems that udev knows, and Talos's own prober does not. */
-const unknownToTalos = ["ntfs", "exfat", "bitlocker"];
+/** The filesystems that Talos's own prober does not know. udev knows all but `raw` data. */
+const unknownToTalos = ["ntfs", "exfat", "bitlocker", "raw"];
+
+/** The UUID that udev finds on a whole disk, if any. */
+const uuidOf = ({ filesystem }: Disk) =>
+  filesystem?.type === "raw" ? undefined : filesystem?.uuid;
 
 /** A further disk. */
 export interface NewDisk {
@@ -56,7 +63,7 @@ export interface NewDisk {
    * on the whole disk. The disk is blank by default.
    */
   readonly holds?: "mbr" | "gpt" | "filesystem";
-  /** The type of that filesystem. By default `ext4`. */
+  /** The type of that filesystem. By default `ext4`. With `raw`, it has no signature. */
   readonly format?: string;
   readonly attachedBy?: Disk["attachedBy"];
 }
@@ -105,13 +112,21 @@ export function erase(disk: Disk): void {
   disk.partitions = [];
 }
 
+/** Whether a debug container reads only zeros at the beginning of a disk. */
+export function beginsWithZeros({ disks, registryError }: Machine, device: string): boolean {
+  if (registryError) throw talosctlError(`failed to pull image: ${registryError}`);
+  const disk = disks.all.find((each) => pathOf(each) === device);
+  if (!disk) throw new ClientError("unavailable", `a debug container could not read ${device}`);
+  return !disk.table && !disk.keySlots && !disk.filesystem;
+}
+
 /** A disk as `talosctl get disks` shows it, which is also what a selector sees. */
 export const blockDeviceOf = (disk: Disk): BlockDevice => ({
   dev_path: pathOf(disk),
   serial: disk.serial,
   symlinks: [
     `/dev/disk/by-id/ata-${disk.serial}`,
-    ...(disk.filesystem ? [`/dev/disk/by-uuid/${disk.filesystem.uuid}`] : []),
+    ...(uuidOf(disk) ? [`/dev/disk/by-uuid/${uuidOf(disk)}`] : []),
   ],
   transport: "sata",
   size: disk.bytes,
@@ -136,7 +151,7 @@ export function contentsOf(disk: Disk): DiskContent[] {
 
 /** The names by which a user consents to losing a disk's filesystem, or some of its partitions. */
 export const consentNamesOf = (disk: Disk, partitions = disk.partitions): string[] => [
-  ...(disk.filesystem ? [disk.filesystem.uuid] : []),
+  ...(disk.filesystem ? [uuidOf(disk) ?? disk.serial] : []),
   ...partitions.map(({ uuid, number }) =>
     disk.table === "mbr" ? `${disk.serial}#${number}` : uuid,
   ),

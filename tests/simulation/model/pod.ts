@@ -1,5 +1,6 @@
 /** One simulated pod, and the workload that it belongs to. */
 import { type CrashPattern, containerStatus, crashingContainer } from "./container.ts";
+import { podServersOf } from "./dns.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 import { timestamp } from "./storage.ts";
@@ -115,6 +116,8 @@ export class Pod {
   /** When it was deleted or evicted. `Infinity` unless it is terminating. */
   deletedAt = Infinity;
   isReady = false;
+  /** The name servers that its node gave to pods when it started. */
+  nodeServers: readonly string[] = [];
   /** When `isReady` last changed, or else when it was created or scheduled. */
   changedAt: number;
   #readyAt = Infinity;
@@ -158,6 +161,7 @@ export class Pod {
   start(at: number): void {
     this.startedAt = at;
     this.#boots = this.machine?.boots ?? 0;
+    if (this.machine) this.nodeServers = podServersOf(this.machine);
   }
 
   /** Does the kubelet's work. Returns whether it has started the container. */
