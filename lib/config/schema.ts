@@ -302,11 +302,28 @@ export const clusterSchema = z.strictObject({
       "When `phoebe ci up` may begin to reboot a node or to restart its services. The keys are " +
         "the same as tuppr's. The windows do not hold back a run in a terminal, or a revert.",
     ),
-  follows: stringMatching(/^[\w.-]+$/, "expected the name of a stack, such as staging")
+  follows: z
+    .union(
+      [
+        stringMatching(/^[\w.-]+$/, "expected the name of a stack, such as staging"),
+        z.strictObject({
+          stack: stringMatching(
+            /^[\w.-]+$/,
+            "expected the name of a stack, such as staging",
+          ).describe("The stack that goes first."),
+          for: stringMatching(
+            /^(\d+(\.\d+)?[smhd])+$/,
+            "expected a duration, such as 48h",
+          ).describe("How long that stack must have run a change, such as `48h`."),
+        }),
+      ],
+      { error: "expected the name of a stack, or { stack: staging, for: 48h }" },
+    )
     .optional()
     .describe(
       "Another stack of the project, such as `staging`. A run is refused until that stack has " +
-        "succeeded with the same shared files and versions.",
+        "passed the same shared files and versions. With `{ stack: staging, for: 48h }`, it must " +
+        "also have run them for that long.",
     ),
   patches: z
     .union([path(), z.array(path())], {
