@@ -2,7 +2,7 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import type { Document } from "yaml";
-import { listLeaders } from "../lib/config/follows.ts";
+import { leaderOf, listLeaders } from "../lib/config/follows.ts";
 import { clusterSchema } from "../lib/config/schema.ts";
 import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { defaultVersions } from "../lib/setup/tool-releases.ts";
@@ -55,7 +55,7 @@ function listStacksInOrder(): WorkflowStack[] {
     // The name goes into the workflows' scripts.
     if (!/^[\w.-]+$/.test(name)) throw new UserError(`${file}: Pulumi accepts no such stack name.`);
     const { follows, maintenance } = parseWith(schema, readStackFile(projectRoot, file), file);
-    return { name, follows, windows: maintenance?.windows ?? [] };
+    return { name, follows: leaderOf(follows)?.stack, windows: maintenance?.windows ?? [] };
   });
   const depthOf = ({ follows }: WorkflowStack) => listLeaders(projectRoot, follows).length;
   return stacks.sort((a, b) => depthOf(a) - depthOf(b));
