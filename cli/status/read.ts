@@ -18,6 +18,7 @@ import { attempt, orUnknown } from "../../lib/rollout/model/wait.ts";
 import { baselineIn, type Observed } from "../../lib/rollout/observe/observe.ts";
 import { ApiError, UserError } from "../../lib/util/errors.ts";
 import type { openRestricted } from "../restricted.ts";
+import { withTeamRefusals } from "./team.ts";
 
 /** What the stack file says about a node's part in a rollout. */
 interface RolloutSettings {
@@ -44,10 +45,15 @@ export interface StackStatus extends Omit<ClusterStatus, "plan"> {
   readonly lease: LeaseHolder | undefined;
 }
 
-/** Reads the cluster's state once, and compares it with the stack. */
+/**
+ * Reads the cluster's state once, and compares it with the stack.
+ *
+ * @param name - The stack's name in Pulumi. With it, the plan has the team's refusals too.
+ */
 export async function readStackStatus(
   stack: OpenedStack,
   signal?: AbortSignal,
+  name?: string,
 ): Promise<StackStatus> {
   const unreadable = new Set<string>();
   const onUnreadable = ({ message }: Error) => unreadable.add(message);
@@ -72,9 +78,10 @@ export async function readStackStatus(
   if (verdict === "as declared" && isAppDifferent) verdict = "different";
   if (verdict === "as declared" && planned.flux) verdict = verdictOnFlux(planned.flux);
   if (api && releases.some(({ state }) => state === "unknown")) verdict = "unknown";
+  const mayAdviseRun = name !== undefined && verdict === "different";
   return {
     clusterName: stack.clusterName,
-    ...status,
+    ...(mayAdviseRun ? await withTeamRefusals(status, name, planned, releases) : status),
     verdict,
     ...(unreadable.size > 0 && { verdict: "unknown", plan: undefined }),
     problems: [...status.problems, ...unreadable],

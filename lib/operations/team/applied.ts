@@ -1,13 +1,17 @@
 /**
  * Keeps a checkout that is behind from undoing a colleague's work.
  *
- * Each run records which commit has given each setting its value, and which values it had before. A
- * later run is refused if it takes a setting back to an earlier value, although its checkout has
- * never had the applied one. Contents are compared rather than commits, because a squash merge and a
- * rebase replace the commit. After `git revert`, the history has the applied value.
+ * Each run records its commit, and which run has given each setting its value. A later run is refused
+ * if it changes a setting, although its checkout lacks the commit that has set it and has never had
+ * the applied value. Contents are compared too, because a squash merge and a rebase replace the
+ * commit. After `git revert`, the history has the applied value.
+ *
+ * A file that git ignores has no history. Another clone's copy is old if it was saved before the
+ * applied copy, or if it has a value that a run has replaced.
  */
 
 import { createHmac } from "node:crypto";
+import { realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
@@ -15,17 +19,28 @@ import { z } from "zod";
 import { type Finding, refusal } from "../../rollout/model/finding.ts";
 import { type Action, impactOf, type ShownChange } from "../../rollout/model/plan.ts";
 import { repair } from "../../rollout/stop/remedy.ts";
-import { runGit } from "../../util/git.ts";
+import { listFiles, listFilteredFiles, runGit } from "../../util/git.ts";
 import { oneLine } from "../../util/lines.ts";
 import { exists } from "../../util/reader.ts";
 import { parseJson } from "../../util/stored.ts";
 import { abbreviate, sha256 } from "../../util/strings.ts";
 import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
+import { packedHistory } from "./history.ts";
 import { contentOf, type InputFiles, readInput } from "./inputs.ts";
 import type { RecordKind } from "./state.ts";
 
+/** Who has applied which commit. */
+const authorSchema = z.object({
+  /** The checkout's commit, and its time in seconds since the Unix epoch. */
+  commit: z.string().regex(/^[0-9a-f]+$/),
+  time: z.number(),
+  operator: z.string(),
+  /** Identifies the clone. */
+  clone: z.string(),
+});
+
 /** The last edit of one setting. `key` and the values are digests, and "" is an absent value. */
-const editSchema = z.object({
+const editSchema = authorSchema.extend({
   file: z.string(),
   key: z.string(),
   value: z.string(),
@@ -36,14 +51,11 @@ const editSchema = z.object({
   run: z.number().default(0),
   /** Whether it takes back an edit of the run before. To apply that edit again is no revert. */
   isRevert: z.boolean().default(false),
-  /** The checkout's commit, and its time in seconds since the Unix epoch. */
-  commit: z.string().regex(/^[0-9a-f]+$/),
-  time: z.number(),
   /** False if only the working tree had the value. */
   isCommitted: z.boolean(),
-  operator: z.string(),
-  /** Identifies the clone. */
-  clone: z.string(),
+  /** If only the working tree had the value: when its file was saved. */
+  savedAt: z.number().optional(),
+  isIgnored: z.boolean().optional(),
 });
 type Edit = z.infer<typeof editSchema>;
 
@@ -56,18 +68,38 @@ function unpack(packed: string): Edit[] | undefined {
   }
 }
 
-/** The edits are packed into one string, which Pulumi's diff does not spell out. */
-const appliedSchema = z.object({ edits: z.string().refine((packed) => unpack(packed)) });
+const pack = (edits: readonly Edit[]) => deflateRawSync(JSON.stringify(edits)).toString("base64");
+
+const appliedSchema = z.object({
+  /** The edits are packed into one string, which Pulumi's diff does not spell out. */
+  edits: z.string().refine((packed) => unpack(packed)),
+  /** The last run. `ancestors` has its newest commits, abbreviated, and separated by spaces. */
+  last: authorSchema.extend({ ancestors: z.string() }).optional(),
+  /** For `phoebe:follows`: the runs that have begun since the last successful one, and that one. */
+  attempts: packedHistory.optional(),
+});
 /** What runs have begun to apply. */
 export type Applied = z.infer<typeof appliedSchema>;
 
-export const appliedFormat = { version: 1, schema: appliedSchema };
+export const appliedFormat = { version: 2, schema: appliedSchema };
 export const appliedRecord: RecordKind<Applied> = {
   type: "phoebe:index:Applied",
   format: appliedFormat,
 };
 
+/** The record of a project without a commit. */
+export const nothingApplied: Applied = { edits: pack([]) };
+
+/** Returns the commit of the last run that had work. In format 1, only the edits have it. */
+export function lastCommitOf(applied: Applied | undefined): string | undefined {
+  const edits = editsIn(applied);
+  const last = lastRunOf(edits);
+  return applied?.last?.commit ?? edits.find(({ run }) => run === last)?.commit;
+}
+
 const maxEarlierValues = 8;
+const maxAncestors = 100;
+const abbreviated = (commit: string) => commit.slice(0, 10);
 
 /** A value in a document. `keys` is its `path` up to the first list, which a plan shows as a whole. */
 interface Setting {
@@ -123,6 +155,9 @@ export class Checkout {
   /** By the digest of a setting's path, its `within`. */
   readonly #within = new Map<string, string[]>();
   readonly #patches: readonly string[];
+  readonly #ignored: readonly string[];
+  /** The files that git stores encrypted. */
+  readonly #filtered: readonly string[];
 
   /**
    * @param root - A project in a repository that has a commit.
@@ -136,7 +171,16 @@ export class Checkout {
     this.#patches = patches;
     this.#root = root;
     this.#key = key;
-    this.#settings = new Map(files.map((file) => [file, this.#parse(file, readInput(root, file))]));
+    const paths = files.map((file) => `:(literal)${file}`);
+    const list = (...options: string[]) =>
+      files.length > 0 ? listFiles(root, ...options, "--exclude-standard", "--", ...paths) : [];
+    this.#ignored = list("--others", "--ignored");
+    // The files of a submodule are in neither list, and their history is not this repository's.
+    const known = new Set([...list("--cached", "--others"), ...this.#ignored]);
+    const own = files.filter((file) => known.has(file));
+    const filtered = new Set(listFilteredFiles(root));
+    this.#filtered = own.filter((file) => filtered.has(realpathSync.native(join(root, file))));
+    this.#settings = new Map(own.map((file) => [file, this.#parse(file, readInput(root, file))]));
   }
 
   /** Whether a record's digests were made with this checkout's key. */
@@ -152,19 +196,18 @@ export class Checkout {
       ({ file }) => this.#settings.has(file) || !exists(join(this.#root, file)),
     );
     const edits = new Map(old.map((edit) => [`${edit.key} ${edit.file}`, edit]));
-    const current = [...this.#settings].flatMap(([file, settings]) =>
-      [...settings.keys()].map((key) => ({ file, key })),
-    );
     const [commit = "", time] = this.#git("log", "-1", "--no-show-signature", "--format=%H%n%ct");
     const author = { commit, time: Number(time), operator, clone: this.#clone() };
     const run = previous ? lastRunOf(editsIn(previous)) + 1 : 0;
     const changed = new Set<string>();
-    for (const { file, key } of [...old, ...current]) {
+    for (const { file, key } of [...old, ...this.#listSettings()]) {
       const last = edits.get(`${key} ${file}`);
       const { value: before = "", earlier = [], within } = last ?? {};
       const value = this.#valueOf({ file, key });
       if (value === before) continue;
       changed.add(file);
+      const isIgnored = this.#settings.has(file) ? this.#ignored.includes(file) : last?.isIgnored;
+      const isCommitted = !isIgnored && this.#valueAt("HEAD", { file, key }) === value;
       edits.set(`${key} ${file}`, {
         file,
         key,
@@ -174,16 +217,23 @@ export class Checkout {
         isRevert: run > 1 && last?.run === run - 1 && !last.isRevert && value === earlier[0],
         within: within ?? this.#within.get(key),
         earlier: [...new Set([before, ...earlier])].slice(0, maxEarlierValues),
-        isCommitted: this.#valueAt("HEAD", { file, key }) === value,
+        isCommitted,
+        ...(!isCommitted && { savedAt: this.#savedAt(file), isIgnored }),
       });
     }
-    const packed = deflateRawSync(JSON.stringify([...edits.values()])).toString("base64");
-    const record = previous && changed.size === 0 ? previous : { edits: packed };
+    const ancestors = this.#git("rev-list", "--topo-order", `--max-count=${maxAncestors}`, "HEAD");
+    const isKnown = previous?.last?.commit === commit;
+    const record = {
+      edits: previous && changed.size === 0 ? previous.edits : pack([...edits.values()]),
+      last: isKnown
+        ? previous.last
+        : { ...author, ancestors: ancestors.map(abbreviated).join(" ") },
+    };
     return { record, changed: [...changed] };
   }
 
   /**
-   * Refuses to take back the applied edits that this checkout has never had.
+   * Refuses to change the applied settings that this checkout has never had.
    *
    * @param changedPaths - The result of `listChangedPaths`. The edit of a patch counts only if the
    *   plan changes its setting, because the run that recorded the edit may have rolled it back.
@@ -192,31 +242,95 @@ export class Checkout {
     const changes = [...new Set(changedPaths)].map((path) => this.#editTest(path));
     const isInPlan = (edit: Edit) =>
       !edit.within || !changedPaths || changes.some((isAt) => isAt(edit));
-    const undone = editsIn(applied)
-      .filter(isInPlan)
-      .filter((edit) => {
-        const value = this.#valueOf(edit);
-        const hasMoved = () =>
-          [...this.#settings.values()].some((each) => each.get(edit.key) === edit.value);
-        return value !== edit.value && edit.earlier.includes(value) && !hasMoved();
-      });
-    const byRun = Map.groupBy(undone, (edit) => `${edit.commit} ${edit.isCommitted} ${edit.clone}`);
-    return [...byRun.values()].flatMap((edits) => {
-      const run = edits[0] as Edit;
-      if (this.#hasSeen(run)) return [];
-      const files = [...Map.groupBy(edits, ({ file }) => file)]
-        .filter(([file, own]) => {
-          const commits = this.#commitsSince(run.time, file);
-          return own.some(
-            (edit) => !commits.some((each) => this.#valueAt(each, edit) === edit.value),
-          );
-        })
-        .map(([file]) => file);
-      if (files.length === 0) return [];
-      return refuseUndoing(
-        run,
-        files,
-        this.#git("rev-parse", "--is-shallow-repository")[0] === "true",
+    const hasMoved = ({ key, value }: Edit) =>
+      [...this.#settings.values()].some((each) => each.get(key) === value);
+    const base = this.#findBase(applied);
+    const differing = [...editsIn(applied), ...this.#listAbsent(applied, base)].filter(
+      (edit) => this.#valueOf(edit) !== edit.value && isInPlan(edit) && !hasMoved(edit),
+    );
+    const byRun = (edits: readonly Edit[]) => [
+      ...Map.groupBy(edits, (edit) =>
+        [edit.commit, edit.isCommitted, edit.isIgnored, edit.clone].join(),
+      ).values(),
+    ];
+    const unseen = byRun(differing).flatMap((edits) => {
+      if (!this.#hasSeen(edits[0] as Edit)) return edits;
+      // A commit that was never applied may have changed a setting, and a later one changed it back.
+      const last = base && applied?.last && { ...applied.last, isCommitted: true };
+      if (!last || this.#hasSeen(last)) return [];
+      return edits.filter(({ isCommitted }) => isCommitted).map((edit) => ({ ...edit, ...last }));
+    });
+    const undone = [...Map.groupBy(unseen, ({ file, time }) => `${time} ${file}`).values()].flatMap(
+      (edits) => this.#selectUndone(edits, base),
+    );
+    const isShallow = () => this.#git("rev-parse", "--is-shallow-repository")[0] === "true";
+    return byRun(undone).map((edits) =>
+      refuseUndoing(edits[0] as Edit, [...new Set(edits.map(({ file }) => file))], isShallow()),
+    );
+  }
+
+  /** Returns the newest commit that this checkout shares with the last run, if the record shows it. */
+  #findBase(applied: Applied | undefined): string | undefined {
+    if (!applied?.last) return undefined;
+    const commits = this.#git("rev-list", `--max-count=${10 * maxAncestors}`, "HEAD");
+    const own = new Map(commits.map((commit) => [abbreviated(commit), commit]));
+    return applied.last.ancestors
+      .split(" ")
+      .map((commit) => own.get(commit))
+      .find(Boolean);
+  }
+
+  /** Returns an edit for each setting that the last run lacked, and that no run has applied. */
+  #listAbsent(applied: Applied | undefined, base: string | undefined): Edit[] {
+    if (!applied?.last || !base || base === applied.last.commit) return [];
+    const edits = editsIn(applied);
+    const recorded = new Set(edits.flatMap(({ file, key }) => [file, `${key} ${file}`]));
+    // With commits of its own, the checkout may have begun to use a file that was there before.
+    const isOnlyBehind = base === this.#git("rev-parse", "HEAD")[0];
+    const absent = { ...applied.last, value: "", earlier: [], run: 0, isRevert: false };
+    return this.#listSettings()
+      .filter(({ file, key }) => !recorded.has(`${key} ${file}`) && !this.#ignored.includes(file))
+      .filter(({ file }) => isOnlyBehind || recorded.has(file))
+      .map((each) => ({
+        ...absent,
+        ...each,
+        within: this.#within.get(each.key),
+        isCommitted: true,
+      }));
+  }
+
+  /** Selects those unseen edits of one file and time that this checkout has not replaced on purpose. */
+  #selectUndone(edits: readonly Edit[], base: string | undefined): Edit[] {
+    const { file, time } = edits[0] as Edit;
+    const commits = this.#commitsSince(base ?? time, file);
+    return edits.filter((edit) => {
+      if (edit.isIgnored) {
+        const isOlder = (this.#savedAt(file) ?? 0) < (edit.savedAt ?? 0);
+        return isOlder || edit.earlier.includes(this.#valueOf(edit));
+      }
+      const hasHad = commits.some((each) => this.#valueAt(each, edit) === edit.value);
+      return !hasHad && !this.#isSuperseded(edit);
+    });
+  }
+
+  /**
+   * Whether the default branch has given a setting this checkout's value after an edit was made. No
+   * pull would bring that edit: its branch has changed the setting again, and was then squashed.
+   */
+  #isSuperseded(edit: Edit): boolean {
+    const branches = ["HEAD", "main", "master"].map((name) => `refs/remotes/origin/${name}`);
+    const [branch] =
+      this.#git("remote").length === 0
+        ? ["HEAD"]
+        : this.#git("for-each-ref", "--format=%(objectname)", ...branches);
+    const [shared] = branch ? this.#git("merge-base", "HEAD", branch) : [];
+    if (!shared) return false;
+    const since = `--max-age=${(edit.savedAt ?? edit.time) + 1}`;
+    const value = this.#valueOf(edit);
+    return this.#git("rev-list", since, shared, "--", `:(literal)${edit.file}`).some((commit) => {
+      const [parent] = this.#git("rev-parse", `${commit}^@`);
+      return (
+        parent && this.#valueAt(commit, edit) === value && this.#valueAt(parent, edit) !== value
       );
     });
   }
@@ -253,7 +367,11 @@ export class Checkout {
   }
 
   /** Whether all edits of a run are known here, or are the user's own. */
-  #hasSeen({ commit, isCommitted, clone }: Edit): boolean {
+  #hasSeen({
+    commit,
+    isCommitted,
+    clone,
+  }: Pick<Edit, "commit" | "isCommitted" | "clone">): boolean {
     const succeeds = (...args: string[]) => runGit(this.#root, ...args).status === 0;
     if (isCommitted && succeeds("merge-base", "--is-ancestor", commit, "HEAD")) return true;
     // The user has discarded the edit, or has amended or dropped its commit.
@@ -261,13 +379,28 @@ export class Checkout {
     return clone === this.#clone() && (!isCommitted || isOnNoBranch());
   }
 
-  /** Lists the commits that have every version of a file since a time. */
-  #commitsSince(time: number, file: string): string[] {
-    const options = ["--full-history", `--max-age=${time}`];
+  /** Lists the commits that have every version of a file since a commit or a time. */
+  #commitsSince(start: string | number, file: string): string[] {
+    const options = [
+      "--full-history",
+      typeof start === "string" ? `^${start}` : `--max-age=${start}`,
+    ];
     const commits = this.#git("rev-list", ...options, "HEAD", "--", `:(literal)${file}`);
     // The first commit of a shallow clone has no parent, which must not look like an absent file.
     const parents = commits.flatMap((commit) => this.#git("rev-parse", `${commit}^@`).slice(0, 1));
-    return ["HEAD", ...commits, ...parents];
+    return ["HEAD", ...commits, ...(typeof start === "string" ? [start] : parents)];
+  }
+
+  #listSettings(): Pick<Edit, "file" | "key">[] {
+    return [...this.#settings].flatMap(([file, settings]) =>
+      [...settings.keys()].map((key) => ({ file, key })),
+    );
+  }
+
+  /** In seconds since the Unix epoch. Undefined if the file does not exist. */
+  #savedAt(file: string): number | undefined {
+    const stats = statSync(join(this.#root, file), { throwIfNoEntry: false });
+    return stats && Math.floor(stats.mtimeMs / 1000);
   }
 
   #valueOf({ file, key }: Pick<Edit, "file" | "key">): string {
@@ -276,10 +409,11 @@ export class Checkout {
 
   #valueAt(commit: string, { file, key }: Pick<Edit, "file" | "key">): string {
     const name = `${commit}:./${file}`;
+    const form = this.#filtered.includes(file) ? "--filters" : "blob";
     // git prints nothing for a file that the commit lacks.
     const settings =
       this.#committed.get(name) ??
-      this.#parse(file, runGit(this.#root, "cat-file", "blob", name).stdout);
+      this.#parse(file, runGit(this.#root, "cat-file", form, name).stdout);
     this.#committed.set(name, settings);
     return settings.get(key) ?? "";
   }
@@ -341,16 +475,23 @@ const lastRunOf = (edits: readonly Edit[]) =>
 const editsIn = (applied: Applied | undefined) => (applied && unpack(applied.edits)) ?? [];
 
 function refuseUndoing(
-  { commit, isCommitted, operator }: Edit,
+  { commit, isCommitted, isIgnored, operator }: Edit,
   files: readonly string[],
   isShallow: boolean,
 ): Finding {
-  const source = isCommitted ? `the commit ${commit.slice(0, 10)}` : "uncommitted files";
+  if (isIgnored) {
+    const message =
+      `this run would undo changes to ${abbreviate(files)}, which git ignores. ${operator} has ` +
+      "applied them from another copy, and this checkout's copy is older";
+    const copy = repair("Get the applied copy, and make your own edits in it.");
+    return refusal("behind-checkout", oneLine(message), copy);
+  }
+  const source = isCommitted ? `the commit ${abbreviated(commit)}` : "uncommitted files";
   const message =
     `this run would undo changes to ${abbreviate(files)}. ${operator} has applied them from ` +
     `${source}, and this ${isShallow ? "shallow clone does not show" : "checkout has never had"} them`;
   const pull =
     `Update the checkout, as with git pull${isShallow ? " --unshallow" : ""}. ` +
-    "If the changes are not pushed yet, wait for them.";
+    "If the changes are not pushed or merged yet, wait for that.";
   return refusal("behind-checkout", oneLine(message), repair(pull));
 }

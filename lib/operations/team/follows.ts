@@ -1,6 +1,6 @@
 /**
- * Holds a stack back until the stack that it follows, its *leader*, has ended green with the same
- * shared files and versions. Both stacks record what their last successful run has applied.
+ * Holds a stack back until the stack that it follows, its *leader*, has passed the same shared files
+ * and versions. Both stacks record each run when it begins, and again when it has succeeded.
  */
 
 import { scryptSync } from "node:crypto";
@@ -15,8 +15,20 @@ import type { Action, Plan } from "../../rollout/model/plan.ts";
 import { redactValues } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
 import { sortKeys } from "../../util/values.ts";
+import { appliedRecord } from "./applied.ts";
+import {
+  type Doubt,
+  type Entry,
+  type History,
+  isSameState,
+  listDoubts,
+  packedHistory,
+  packHistory,
+  type Soak,
+  unpackHistory,
+} from "./history.ts";
 import { contentOf, readInput } from "./inputs.ts";
-import type { RecordKind } from "./state.ts";
+import type { RecordKind, StackState } from "./state.ts";
 
 const byName = z.record(z.string(), z.string());
 
@@ -30,17 +42,20 @@ const finishedSchema = z.object({
   kubernetes: z.string(),
   /** The chart's version, by `<namespace>/<release>`. */
   charts: byName,
-  /** The older versions that have ended green, by `Talos`, `Kubernetes` or `<namespace>/<release>`. */
+  /** In format 1, instead of `history`: the older versions that have passed. */
   earlier: z.record(z.string(), z.array(z.string())).optional(),
+  /** This run and the runs before it. */
+  history: packedHistory.optional(),
 });
 /** What a stack's last successful run has applied. */
 export type Finished = z.infer<typeof finishedSchema>;
 type Digests = Finished["files"];
 
-export const finishedFormat = { version: 1, schema: finishedSchema };
+export const finishedFormat = { version: 2, schema: finishedSchema };
 export const finishedRecord: RecordKind<Finished> = {
   type: "phoebe:index:Finished",
   format: finishedFormat,
+  isTimed: true,
 };
 
 /** Returns the digests of files, and that of the settings which all stacks inherit. */
@@ -70,7 +85,7 @@ const listChanged = (before: Digests, after: Digests) =>
   Object.keys({ ...before, ...after }).filter((file) => before[file] !== after[file]);
 
 /**
- * Returns the record of a run that ends green.
+ * Returns the record of a run that succeeds, without its history.
  *
  * @param isPaused - Whether only paused nodes get a file. The run does not try such a file.
  */
@@ -85,7 +100,7 @@ export function finishedOf(
     ...Object.entries(previous?.files ?? {}).filter(([file]) => isPaused(file)),
   ]);
   const nodes = stack.nodes.filter(({ paused }) => !paused);
-  const current = {
+  return {
     files,
     before: previous ? revertsAfter(previous, files) : {},
     // Any setting can be a `secure:` value.
@@ -95,12 +110,6 @@ export function finishedOf(
     }),
     charts: Object.fromEntries(stack.releases.map((each) => [releaseKeyOf(each), each.version])),
   };
-  const earlier = Object.entries(versionsOf(current))
-    .map(
-      ([name, versions]) => [name, listOlder(greenVersionsOf(previous, name), versions)] as const,
-    )
-    .filter(([, versions]) => versions.length > 0);
-  return { ...current, ...(earlier.length > 0 && { earlier: Object.fromEntries(earlier) }) };
 }
 
 /** Returns `before` for a run with these files. Only the last change can be reverted. */
@@ -118,17 +127,96 @@ const versionsOf = ({ talos, kubernetes, charts }: Finished): Record<string, str
   ...Object.fromEntries(Object.entries(charts).map(([name, version]) => [name, [version]])),
 });
 
-/** Lists the versions with which a stack has ended green, and that it has not reverted. */
-const greenVersionsOf = (finished: Finished | undefined, name: string) =>
-  finished ? [...(finished.earlier?.[name] ?? []), ...(versionsOf(finished)[name] ?? [])] : [];
+/** A history forgets older entries. */
+const maxEntries = 100;
+/** How many runs are remembered between two that succeed. */
+const maxAttempts = 10;
 
-const maxEarlierVersions = 20;
+/** Lists the runs up to the last successful one, and the runs that have begun since. */
+function readRuns(state: StackState): { closed: Entry[]; open: Entry[] } {
+  const finished = state.read(finishedRecord);
+  const storedAt = state.storedAt(finishedRecord);
+  const closed = (finished ? entriesIn(finished) : []).map((entry) => ({
+    ...entry,
+    time: entry.time ?? storedAt,
+  }));
+  const { attempts } = state.read(appliedRecord) ?? {};
+  const begun = (attempts && unpackHistory(attempts)) || [];
+  return { closed, open: begun.filter(({ run }) => run > (closed.at(-1)?.run ?? 0)) };
+}
 
-const listOlder = (versions: readonly string[], current: readonly string[]) =>
-  [...new Set(versions)]
-    .filter((version) => semver.valid(version) && !current.includes(version))
-    .filter((version) => current.some((each) => semver.valid(each) && semver.lt(version, each)))
-    .slice(-maxEarlierVersions);
+function entriesIn(finished: Finished): Entry[] {
+  const { history, earlier = {}, files, before } = finished;
+  if (history) return unpackHistory(history) ?? [];
+  const passed = { outcome: "passed", run: 0 } as const;
+  return [
+    ...Object.entries(earlier).flatMap(([name, versions]) =>
+      versions.map((version) => ({ ...passed, versions: { [name]: [version] } })),
+    ),
+    { ...passed, files, replaced: before, versions: versionsOf(finished) },
+  ];
+}
+
+/** Reads a stack's history. @throws {UserError} If one of its records cannot be read. */
+export function readHistory(state: StackState): History {
+  const { closed, open } = readRuns(state);
+  const isRunning = (entry: Entry) => state.isBusy && entry === open.at(-1);
+  return [
+    ...closed,
+    ...open.map((entry): Entry => (isRunning(entry) ? { ...entry, outcome: "unfinished" } : entry)),
+  ];
+}
+
+/**
+ * Adds a run to a stack's history. A run that brings nothing new leaves both records as they are.
+ *
+ * @param next - The result of `finishedOf`.
+ * @param run.ownFiles - The digests of the stack's settings. If a run fails with a new node, that
+ *   says nothing about the shared files.
+ * @param run.mayStop - Whether the run stops at a closed maintenance window.
+ * @returns `attempts` to store when the run begins, and `finished` to store if it succeeds.
+ */
+export function recordRun(
+  state: StackState,
+  next: Finished,
+  run: { ownFiles: Digests; hasWork: boolean; mayStop: boolean; now: number },
+): { attempts?: string; finished: Finished & { storedAt?: number } } {
+  const { ownFiles, hasWork, mayStop, now } = run;
+  const { closed, open } = readRuns(state);
+  const [lastPass, last] = [closed.at(-1), open.at(-1) ?? closed.at(-1)];
+  const files = { ...ownFiles, ...next.files };
+  const attempt: Entry = {
+    files,
+    versions: versionsOf(next),
+    outcome: mayStop ? "stopped" : "failed",
+    run: (last?.run ?? 0) + Number(hasWork),
+  };
+  const others = open.filter((each) => !isSameState(attempt, each));
+  const attempts = hasWork
+    ? packHistory([...others, { ...attempt, time: Math.floor(now) }].slice(-maxAttempts))
+    : state.read(appliedRecord)?.attempts;
+
+  const isUnchanged = lastPass && open.length === 0 && isSameState(attempt, lastPass);
+  const previous = state.read(finishedRecord);
+  if (isUnchanged && !hasWork && previous?.history)
+    return { attempts, finished: { ...previous, storedAt: state.storedAt(finishedRecord) } };
+  const old = lastPass?.files ?? files;
+  const replaced = Object.fromEntries(
+    listChanged(old, files).map((file) => [file, old[file] ?? ""]),
+  );
+  const history = isUnchanged
+    ? closed.with(-1, { ...lastPass, run: attempt.run })
+    : [
+        ...closed,
+        ...open,
+        {
+          ...attempt,
+          outcome: "passed",
+          replaced: { ...lastPass?.replaced, ...replaced },
+        } as const,
+      ];
+  return { attempts, finished: { ...next, history: packHistory(history.slice(-maxEntries)) } };
+}
 
 /** What decides whether a run has to wait for its leader. */
 export interface Following {
@@ -142,26 +230,26 @@ export interface Following {
   /** The Kubernetes version, if the run creates the cluster. */
   readonly createsWith?: string;
   readonly own: Finished | undefined;
+  readonly soak: Soak;
   readonly leader: {
     /** The digests of the leader's files in this checkout. */
     readonly files: Digests;
     /** The releases that the leader declares in this checkout. */
     readonly releases: readonly string[];
-    readonly finished: Finished | undefined;
+    readonly history: History;
   };
 }
 
 const isChange = ({ type }: Action) =>
   ["install", "finish-install", "upgrade", "config"].includes(type);
 
-/** Lists the shared files and the versions that a run would bring before its leader has had them. */
-export function listUntried(following: Following): string[] {
-  const { plan, files, own, leader, isManifest } = following;
-  const untriedFiles = listChanged(own?.files ?? {}, files).filter((file) => {
-    const isShared = leader.files[file] === files[file];
-    const isRevert = own?.before[file] === (files[file] ?? "");
-    return isShared && !isRevert && leader.finished?.files[file] !== files[file];
-  });
+/** Lists the shared files and the versions that a run would bring before its leader has passed them. */
+export function listUntried(following: Following): Doubt[] {
+  const { plan, files, own, leader, isManifest, soak } = following;
+  const sharedFiles = listChanged(own?.files ?? {}, files)
+    .filter((file) => leader.files[file] === files[file])
+    .map((file) => ({ file, digest: files[file] ?? "" }))
+    .filter(({ file, digest }) => own?.before[file] !== digest);
 
   // A repair may take a new file or version to an unhealthy node, but not to any other.
   const { work, shown } = plan;
@@ -170,13 +258,13 @@ export function listUntried(following: Following): string[] {
     .filter(({ phase }) => phase !== "repair");
   const releases = shown.releases.filter(({ effect }) => effect !== "next-install");
   const changesCluster = changes.length > 0 || work.kubernetesUpgrade || releases.length > 0;
-  if (!changesCluster) return untriedFiles.filter(isManifest);
-  return [...untriedFiles, ...listUntriedVersions(following)];
+  const brought = sharedFiles.filter(({ file }) => changesCluster || isManifest(file));
+  // A stack may take its versions later than its files, so each version counts by itself.
+  const groups = [brought, ...(changesCluster ? listNewVersions(following) : []).map((it) => [it])];
+  return groups.flatMap((items) => listDoubts(leader.history, items, soak));
 }
 
-function listUntriedVersions({ plan, installs, createsWith, leader }: Following): string[] {
-  const isTried = (name: string, version: string) =>
-    greenVersionsOf(leader.finished, name).includes(version);
+function listNewVersions({ plan, installs, createsWith, leader }: Following) {
   const { actions, kubernetesUpgrade: upgrade } = plan.work;
   const newTalos = actions.flatMap((action) =>
     action.type === "upgrade" && !action.isDowngrade && action.from !== action.to ? action.to : [],
@@ -185,15 +273,11 @@ function listUntriedVersions({ plan, installs, createsWith, leader }: Following)
   const goesBack = (from: string, to: string) =>
     semver.valid(from) && semver.valid(to) ? semver.lte(to, from) : from === to;
   return [
-    ...[...new Set([...newTalos, ...installs])]
-      .filter((version) => !isTried("Talos", version))
-      .map((version) => `Talos ${version}`),
-    ...(newKubernetes && !isTried("Kubernetes", newKubernetes)
-      ? [`Kubernetes ${newKubernetes}`]
-      : []),
+    ...[...new Set([...newTalos, ...installs])].map((version) => ({ name: "Talos", version })),
+    ...(newKubernetes ? [{ name: "Kubernetes", version: newKubernetes }] : []),
     ...plan.shown.releases
       .filter(({ name, effect }) => effect !== "next-install" && leader.releases.includes(name))
-      .filter(({ name, from, to }) => !(from && goesBack(from, to)) && !isTried(name, to))
-      .map(({ name, to }) => `${name} ${to}`),
+      .filter(({ from, to }) => !(from && goesBack(from, to)))
+      .map(({ name, to }) => ({ name, version: to })),
   ];
 }

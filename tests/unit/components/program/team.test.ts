@@ -10,9 +10,10 @@ import { planWith, upgrade } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../components/program/log.ts");
 vi.mock("../../../../lib/clients/pulumi-process.ts");
-vi.mock("../../../../lib/operations/team/state.ts", () => ({
-  readRecords: async () => () => undefined,
-}));
+vi.mock(import("../../../../lib/operations/team/state.ts"), async (importOriginal) => {
+  const original = await importOriginal();
+  return { ...original, readState: async () => original.emptyState };
+});
 
 test.each([
   ["pulumi up is refused", "up", [], [{ check: "follows" }], "lab"],
@@ -20,33 +21,30 @@ test.each([
   ["pulumi preview succeeds", "preview", [], [], "lab"],
   ["its unreadable files give a refusal", "up", [], [{ check: "follows" }], "missing"],
   ["its unreadable files leave the override", "up", ["check/follows"], [], "missing"],
-])(
-  "before the leader has ended green, %s",
-  async (_, subcommand, allowedForRun, refusals, follows) => {
-    await pulumi.runtime.setMocks(
-      { newResource: vi.fn(), call: vi.fn() },
-      "phoebe",
-      "test",
-      true,
-      "ada",
-    );
-    vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
-    const cluster = parseCluster({
-      ...defaultSettings,
-      patches: "stacks/lab/patches",
-      follows,
-    });
-    const { plan } = await startTeamChecks(cluster)({
-      plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
-      stack: {
-        ...cluster,
-        releases: [],
-        bundle: { certs: { etcd: { key: "key" }, k8saggregator: { key: "key" } } },
-      },
-      declared: { nodes: [], cluster },
-      observed: { nodes: new Map() },
-      allowedForRun,
-    } as unknown as PlannedStack);
-    expect(plan.prevented.refusals).toMatchObject(refusals);
-  },
-);
+])("before the leader has run, %s", async (_, subcommand, allowedForRun, refusals, follows) => {
+  await pulumi.runtime.setMocks(
+    { newResource: vi.fn(), call: vi.fn() },
+    "phoebe",
+    "test",
+    true,
+    "ada",
+  );
+  vi.mocked(findUserCommand).mockReturnValue({ subcommand } as ProcessInfo);
+  const cluster = parseCluster({
+    ...defaultSettings,
+    patches: "stacks/lab/patches",
+    follows,
+  });
+  const { plan } = await startTeamChecks(cluster)({
+    plan: planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] } }),
+    stack: {
+      ...cluster,
+      releases: [],
+      bundle: { certs: { etcd: { key: "key" }, k8saggregator: { key: "key" } } },
+    },
+    declared: { nodes: [], cluster },
+    observed: { nodes: new Map() },
+    allowedForRun,
+  } as unknown as PlannedStack);
+  expect(plan.prevented.refusals).toMatchObject(refusals);
+});

@@ -1,15 +1,19 @@
-import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { inflateRawSync } from "node:zlib";
 import { afterEach, expect, test, vi } from "vitest";
 import { changesBetween } from "../../../../lib/machine-config/parse.ts";
 import {
   type Applied,
   Checkout,
+  lastCommitOf,
   listChangedPaths,
   openCheckout,
 } from "../../../../lib/operations/team/applied.ts";
 import { describeFinding } from "../../../../lib/rollout/format/plan.ts";
 import { showChanges } from "../../../../lib/rollout/model/show-changes.ts";
+import { fromStored } from "../../../../lib/util/stored.ts";
+import { formats, readFixture } from "../../../formats/formats.ts";
 import { git, project } from "../../../support/project.ts";
 
 afterEach(() => void vi.unstubAllEnvs());
@@ -77,6 +81,99 @@ test.each([
     commit(bob, "a.yaml", "x: 1\ny: 1\nz: 1\n");
     expect(up(bob)).toEqual([expect.stringContaining(`${file}. ada@laptop has applied`)]);
   }
+});
+
+test.each([
+  ["a value", "a.yaml", "x: 20\ny: 1\n", "x: 30\ny: 1\n"],
+  ["a value that the next commit has taken back", "a.yaml", "x: 20\ny: 1\n", "x: 1\ny: 2\n"],
+  ["a setting that the next commit has removed", "a.yaml", "x: 1\ny: 1\nz: 1\n", "x: 1\ny: 1\n"],
+  ["a file that the next commit has deleted", "disk.yaml", disk, undefined],
+])("a checkout at a skipped commit must not bring %s", (_, file, skipped, applied) => {
+  const { ada, commit, up, clone } = team();
+  commit(ada, file, skipped);
+  const bob = clone();
+  commit(ada, file, applied);
+  expect(up(ada)).toEqual([]);
+  expect(up(bob)).toEqual([expect.stringMatching(/behind-checkout.*git pull/)]);
+  git(bob, "pull");
+  expect(up(bob)).toEqual([]);
+});
+
+test("a later commit of its own gives a checkout no right to an applied setting", () => {
+  const { ada, commit, up, clone } = team();
+  const bob = clone();
+  commit(ada, "a.yaml", "x: 30\ny: 1\n");
+  up(ada);
+  commit(bob, "a.yaml", "x: 25\ny: 1\n");
+  expect(up(bob)).toHaveLength(1);
+});
+
+test("a checkout may change what the commit that it lacks has left alone", () => {
+  const { ada, commit, up, clone } = team();
+  commit(ada, "a.yaml", "x: 20\ny: 1\n");
+  const bob = clone();
+  commit(bob, "a.yaml", "x: 30\ny: 1\n");
+  commit(ada, "README.md", "second");
+  up(ada);
+  expect(up(bob)).toEqual([]);
+});
+
+test("a squash passes if its branch has changed the applied value again", () => {
+  const { ada, commit, up, clone } = team();
+  git(ada, "checkout", "-b", "topic");
+  commit(ada, "a.yaml", "x: 2\ny: 1\n");
+  up(ada);
+  git(ada, "checkout", "main");
+  commit(ada, "a.yaml", "x: 3\ny: 1\n");
+  expect(up(clone("--single-branch"))).toEqual([]);
+});
+
+test("the default branch must not undo a hotfix until it has been merged", () => {
+  const { ada, commit, inTime, up, clone } = team();
+  git(ada, "checkout", "-b", "hotfix");
+  commit(ada, "a.yaml", "x: 2\ny: 1\n");
+  up(ada);
+  git(ada, "checkout", "main");
+  commit(ada, "disk.yaml", disk);
+  expect(up(clone("--single-branch"))).toHaveLength(1);
+  inTime(ada, "merge", "--no-edit", "hotfix");
+  expect(up(clone("--single-branch"))).toEqual([]);
+});
+
+test.each([
+  ["a copy with a replaced value", "z: 1\n", 300, 1],
+  ["an older copy with a value that was never applied", "z: 5\n", 150, 1],
+  ["a later edit", "z: 5\n", 300, 0],
+  ["an older copy with the applied content", "z: 2\n", 150, 0],
+])("of a file that git ignores, %s gives these refusals", (_, text, savedAt, refusals) => {
+  const { ada, edit, commit, up, clone } = team();
+  const save = (root: string, content: string, time: number) => {
+    edit(root, "disk.yaml", content);
+    utimesSync(join(root, "disk.yaml"), time, time);
+  };
+  commit(ada, ".gitignore", "disk.yaml");
+  save(ada, "z: 1\n", 100);
+  up(ada);
+  save(ada, "z: 2\n", 200);
+  expect(up(ada)).toEqual([]);
+  const bob = clone();
+  save(bob, text, savedAt);
+  expect(up(bob)).toEqual(Array(refusals).fill(expect.stringContaining("which git ignores")));
+});
+
+test("a record of format 1 tells its last commit, and keeps its edits", () => {
+  const stored = readFixture("applied", 1).samples.edit;
+  const old = fromStored(formats.applied, stored, { name: "", ifDamaged: "" });
+  const edits = JSON.parse(inflateRawSync(Buffer.from(old.edits, "base64")).toString());
+  expect(lastCommitOf(old)).toBe(edits[0].commit);
+
+  const { ada, commit, clone } = team();
+  const open = (root: string) => new Checkout(root, { all: ["a.yaml"], patches: [] }, "key");
+  const bob = clone();
+  commit(ada, "a.yaml", "x: 2\ny: 1\n");
+  const { edits: packed } = open(ada).record(undefined, "ada@laptop").record;
+  expect(open(bob).findUndone({ edits: packed })).toHaveLength(1);
+  expect(open(ada).record({ edits: packed }, "ada@laptop").record.edits).toBe(packed);
 });
 
 test("an older commit of the same clone is behind too", () => {

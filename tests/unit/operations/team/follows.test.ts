@@ -9,9 +9,12 @@ import {
   type Finished,
   type Following,
   finishedOf,
+  finishedRecord,
   listUntried,
+  readHistory,
 } from "../../../../lib/operations/team/follows.ts";
 import { listInputFiles, pausedFileTest } from "../../../../lib/operations/team/inputs.ts";
+import { emptyState } from "../../../../lib/operations/team/state.ts";
 import type { Action } from "../../../../lib/rollout/model/plan.ts";
 import { defaultSettings, project, stackFile } from "../../../support/project.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
@@ -35,7 +38,14 @@ const planOf = (...actions: Action[]) => planWith({ work: { actions } });
 const chartPlan = (name: string, to: string) =>
   planWith({ shown: { releases: [{ name, from: "1.0.0", to, values: [], effect: [] }] } });
 const leaderWith = (files: Finished["files"], finished: Finished | undefined) => ({
-  leader: { files, releases: ["a/b"], finished },
+  leader: {
+    files,
+    releases: ["a/b"],
+    history: readHistory({
+      ...emptyState,
+      read: ({ type }) => (type === finishedRecord.type ? finished : undefined) as never,
+    }),
+  },
 });
 const edited = { files: { shared: "new" }, ...leaderWith({ shared: "new" }, green) };
 const toTalos: Action = { ...upgrade, hostname: "c1", phase: "upgrade" };
@@ -71,7 +81,7 @@ test.each<[string, Partial<Following>, string[]]>([
 
 test.each<[string, Partial<Following>]>([
   [
-    "a file that the leader has ended green with",
+    "a file that the leader has passed",
     { ...edited, ...leaderWith(edited.files, { ...green, files: edited.files }) },
   ],
   [
@@ -100,8 +110,9 @@ function untriedWith(changes: Partial<Following>): string[] {
     installs: [],
     own: green,
     ...leaderWith(green.files, green),
+    soak: { seconds: 0, now: 0 },
     ...changes,
-  });
+  }).map(({ item }) => ("file" in item ? item.file : `${item.name} ${item.version}`));
 }
 
 const stack = { ...parseCluster(defaultSettings), releases: [] } as unknown as Stack;
@@ -111,22 +122,6 @@ test("deleting a file that an earlier change has added is no revert", () => {
   const own = finishedOf(stack, { shared: "new", disk: "a" }, added);
   const files = { shared: "new" };
   expect(untriedWith({ own, files, ...leaderWith(files, own) })).toEqual(["disk"]);
-});
-
-test("a version counts after the leader has moved on, but not after it has gone back", () => {
-  const after = (...versions: string[]) =>
-    versions.reduce(
-      (previous, kubernetesVersion) =>
-        finishedOf({ ...stack, kubernetesVersion }, green.files, previous),
-      green,
-    );
-  const kubernetesUpgrade = { from: "v1.37.3", to: "v1.37.4", manifests: [] };
-  const plan = planWith({ work: { kubernetesUpgrade } });
-  const untriedAfter = (...versions: string[]) =>
-    untriedWith({ plan, ...leaderWith(green.files, after(...versions)) });
-  expect(untriedAfter("v1.37.4", "v1.38.0", "v1.38.1")).toEqual([]);
-  expect(untriedAfter("v1.37.4", "v1.37.3", "v1.38.0")).toEqual(["Kubernetes v1.37.4"]);
-  expect(after("v1.37.4", "v1.37.4")).toEqual(after("v1.37.4"));
 });
 
 test("a run has not tried the patches that only its paused nodes get", () => {
