@@ -266,6 +266,7 @@ function defineBackup(program: PhoebeCommand): void {
       "--talosconfig <file>",
       "use this talosconfig instead of the cluster's secrets (os:etcd:backup)",
     )
+    .option("--kubeconfig <file>", "with --talosconfig, note the snapshot in the cluster")
     .example("phoebe backup --stack home")
     .runs(async () => (await import("./backup.ts")).backup);
 }
@@ -301,6 +302,11 @@ function defineReboot(program: PhoebeCommand): void {
     .argument("[hostnames...]", "the nodes to reboot (default: all nodes that are not paused)")
     .stackOption()
     .yesOption()
+    .option(
+      "--talosconfig <file>",
+      "use this talosconfig instead of the cluster's secrets (os:operator)",
+    )
+    .option("--kubeconfig <file>", "with --talosconfig, drain and verify with this kubeconfig")
     .example("phoebe reboot")
     .example("phoebe reboot worker-1 worker-2")
     .runs(async () => (await import("./reboot.ts")).reboot);

@@ -11,8 +11,21 @@ import { resolveSettings } from "../lib/config/resolve-settings.ts";
 import { connect } from "../lib/rollout/connect.ts";
 import { declareOffline } from "../lib/rollout/declare-offline.ts";
 import { keylessIdOf } from "../lib/rollout/snapshot-store.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { locateStack, selectedStack } from "./select-stack.ts";
+
+/** The options with which a command works without the cluster's secrets. */
+export interface RestrictedOptions {
+  readonly talosconfig?: string;
+  readonly kubeconfig?: string;
+}
+
+/** @throws {UserError} If a kubeconfig would be ignored. */
+export function assertNoLoneKubeconfig({ talosconfig, kubeconfig }: RestrictedOptions): void {
+  if (talosconfig === undefined && kubeconfig !== undefined)
+    throw new UserError("--kubeconfig needs --talosconfig <file>.");
+}
 
 /**
  * Loads a stack without its secrets.
@@ -33,6 +46,7 @@ export async function openRestricted(
   return {
     stack,
     declared,
+    talos,
     connect: (signal?: AbortSignal) => connect(declared.cluster, { talos, kubernetes, signal }),
   };
 }

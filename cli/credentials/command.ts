@@ -7,7 +7,7 @@ import { resolveSettings } from "../../lib/config/resolve-settings.ts";
 import { openSecrets } from "../../lib/config/secrets/bundle.ts";
 import {
   expiryOf,
-  issueKubernetesAdmin,
+  issueKubernetesClient,
   issueTalosClient,
 } from "../../lib/config/secrets/certificates.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -23,15 +23,22 @@ interface CredentialOptions extends StackOptions, WriteOptions {
 /** A year, like the certificates of `talosctl kubeconfig` and `talosctl config new`. */
 const defaultTtlMs = 365 * 86_400_000;
 
-/** Writes a kubeconfig for the cluster's endpoint, with a new administrator's certificate. */
-export async function kubeconfig(options: CredentialOptions): Promise<void> {
+/** Writes a kubeconfig for the cluster's endpoint, with a new certificate for one role. */
+export async function kubeconfig(
+  options: CredentialOptions & { readonly role?: string },
+): Promise<void> {
+  const { role = "admin", ttl = defaultTtlMs } = options;
   const { clusterName, endpoint, bundle } = await openCluster(options.stack);
-  const credentials = issueKubernetesAdmin(bundle, "admin", options.ttl ?? defaultTtlMs);
+  const group = role === "admin" ? undefined : `phoebe:${role}`;
+  const credentials = issueKubernetesClient(bundle, group ?? role, ttl, group);
   // kubectl merges the listed files, and the first one takes precedence.
   const usual =
     process.env.KUBECONFIG?.split(delimiter).find(Boolean) ?? join(homedir(), ".kube/config");
-  const text = kubeconfigFor(clusterName, endpoint, credentials);
-  save({ kind: "kubeconfig", usual, context: `admin@${clusterName}`, text, credentials }, options);
+  const text = kubeconfigFor(clusterName, endpoint, credentials, role);
+  save(
+    { kind: "kubeconfig", usual, context: `${role}@${clusterName}`, text, credentials },
+    options,
+  );
 }
 
 /** Writes a talosconfig for all nodes, with a new certificate for one role. */

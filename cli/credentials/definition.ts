@@ -33,10 +33,15 @@ function defineCommand(program: PhoebeCommand, name: string, usualFile: string):
     .example(`phoebe ${name} --stack home --merge`);
 }
 
-/** Adds `phoebe kubeconfig` and `phoebe talosconfig`. */
+/** Adds `phoebe kubeconfig`, `phoebe talosconfig` and `phoebe roles`. */
 export function defineCredentials(program: PhoebeCommand): void {
   defineCommand(program, "kubeconfig", "$KUBECONFIG or ~/.kube/config")
-    .summary("write an administrator's credentials for kubectl")
+    .summary("write credentials for kubectl")
+    .addOption(
+      new Option("--role <role>", "what the certificate permits, once phoebe roles is applied")
+        .choices(["admin", "operator", "reader", "backup"])
+        .default("admin"),
+    )
     .example("phoebe kubeconfig --ttl 30d")
     .runs(async () => (await import("./command.ts")).kubeconfig);
 
@@ -49,4 +54,16 @@ export function defineCredentials(program: PhoebeCommand): void {
     )
     .example("phoebe talosconfig --role os:reader --ttl 90d --out ~/reader.talosconfig")
     .runs(async () => (await import("./command.ts")).talosconfig);
+
+  program
+    .command("roles")
+    .summary("print the Kubernetes roles for work without the secrets")
+    .description(
+      "Prints a manifest with the roles of phoebe kubeconfig --role: reader for phoebe status, " +
+        "backup for phoebe backup, and operator for those and phoebe reboot. It needs no " +
+        "credentials.",
+    )
+    .stackOption()
+    .example("phoebe roles --stack home")
+    .runs(async () => (await import("../roles.ts")).roles);
 }

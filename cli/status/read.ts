@@ -16,6 +16,7 @@ import { allowedIn, type Context, type SnapshotStore } from "../../lib/rollout/m
 import type { Declared } from "../../lib/rollout/model/declared.ts";
 import { attempt, orUnknown } from "../../lib/rollout/model/wait.ts";
 import { baselineIn, type Observed } from "../../lib/rollout/observe/observe.ts";
+import { type NotedSnapshot, readSnapshotNote } from "../../lib/rollout/snapshot-note.ts";
 import { ApiError, UserError } from "../../lib/util/errors.ts";
 import type { openRestricted } from "../restricted.ts";
 import { withTeamRefusals } from "./team.ts";
@@ -40,7 +41,10 @@ export interface StackStatus extends Omit<ClusterStatus, "plan"> {
   readonly releases: readonly ReleaseStatus[];
   /** The state of each object that tells Flux what to sync. */
   readonly flux: readonly Readiness[];
+  /** The newest snapshot on this computer. */
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
+  /** Present if the cluster knows of a newer one. */
+  readonly snapshotElsewhere?: NotedSnapshot;
   /** Undefined if the lease is free, or could not be read. */
   readonly lease: LeaseHolder | undefined;
 }
@@ -88,7 +92,7 @@ export async function readStackStatus(
     nodes: withSettings(status.nodes, declared, stack),
     releases,
     flux: planned.flux?.readiness ?? [],
-    snapshot: context.snapshots.newest(),
+    ...(await readSnapshots(context, observed)),
     lease,
   };
 }
@@ -136,9 +140,23 @@ export async function readStatusWithoutSecrets(
     nodes: withSettings(status.nodes, declared, stack),
     releases,
     flux: [],
-    snapshot: context.snapshots.newest(),
+    ...(await readSnapshots(context, observed)),
     lease,
   };
+}
+
+/** A snapshot is named when it begins, and noted in the cluster when it is complete. */
+const snapshotSeconds = 30 * 60;
+
+async function readSnapshots(context: Context, { api }: Observed) {
+  const snapshot = context.snapshots.newest();
+  const noted =
+    api.state === "ready"
+      ? await readSnapshotNote(context.kubernetes(api.address), context.clock.now())
+      : undefined;
+  const margin = noted?.takenBy === context.thisProcess.name ? snapshotSeconds : 0;
+  const isNewer = noted && noted.ageSeconds + margin < (snapshot?.ageSeconds ?? Infinity);
+  return { snapshot, ...(isNewer && { snapshotElsewhere: noted }) };
 }
 
 function explainRole(error: unknown): never {

@@ -14,8 +14,10 @@ export interface Credentials {
 export function kubeconfigFor(
   clusterName: string,
   server: string,
-  { ca, crt, key }: Credentials,
+  { ca, crt, key, token }: Credentials & { readonly token?: string },
+  user = "admin",
 ): string {
+  const name = `${user}@${clusterName}`;
   return JSON.stringify(
     {
       apiVersion: "v1",
@@ -23,17 +25,12 @@ export function kubeconfigFor(
       clusters: [{ name: clusterName, cluster: { server, "certificate-authority-data": ca } }],
       users: [
         {
-          name: `admin@${clusterName}`,
-          user: { "client-certificate-data": crt, "client-key-data": key },
+          name,
+          user: { "client-certificate-data": crt, "client-key-data": key, ...(token && { token }) },
         },
       ],
-      contexts: [
-        {
-          name: `admin@${clusterName}`,
-          context: { cluster: clusterName, user: `admin@${clusterName}` },
-        },
-      ],
-      "current-context": `admin@${clusterName}`,
+      contexts: [{ name, context: { cluster: clusterName, user: name } }],
+      "current-context": name,
     },
     undefined,
     2,

@@ -3,7 +3,7 @@
  * code uses a label or an annotation that is not here, or no longer uses one that is.
  */
 export const clusterObjects: Record<string, Record<string, string>> = {
-  "ConfigMaps and the Lease, in `kube-system`": {
+  "ConfigMaps and Leases, in `kube-system`": {
     "phoebe-node-<UID>":
       "The record of the Node with that UID. Kubernetes deletes it together with the Node",
     "phoebe-baseline":
@@ -11,6 +11,7 @@ export const clusterObjects: Record<string, Record<string, string>> = {
     "phoebe-crds-<release>":
       "In the namespace of a release with `lifecycle: crds`: the list of its CRDs",
     phoebe: "The Lease that keeps two runs from changing nodes or Helm releases at once",
+    "phoebe-snapshot": "The Lease that says who has taken the last etcd snapshot, and when",
   },
   "Keys of Talos's META partition": {
     "0x0e":

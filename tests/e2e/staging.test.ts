@@ -1,5 +1,5 @@
 /** Two stacks of one node each, which share their patches. Production follows staging. */
-import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
@@ -8,6 +8,7 @@ import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";
 import { upgradeAndRestore } from "./scenarios/newest-talos.ts";
+import { actOnCall } from "./scenarios/on-call.ts";
 
 const stackFile = (name: string, network: string, more: object = {}) =>
   stringify({
@@ -28,7 +29,7 @@ const sysctl = (name: string, value: string) =>
   configDocument("SysctlConfig", { params: { [name]: value } });
 const flag = (name: string) => configDocument("KubeletConfig", { extraArgs: { [name]: "77" } });
 
-test("a shared patch reaches production only after staging has ended green with it", async () => {
+test("a shared patch reaches production only after staging has passed it", async () => {
   const project = await copyRepository();
   const write = (file: string, text: string) => {
     mkdirSync(dirname(join(project, file)), { recursive: true });
@@ -59,23 +60,43 @@ test("a shared patch reaches production only after staging has ended green with 
     await production.writeCredentials();
   });
 
-  await step("a bad shared patch halts on staging, and production is refused", async () => {
-    const before = await configOfProduction();
-    write("team/patches/global/kubelet.yaml", flag("no-such-flag"));
+  const refusal = await step(
+    "a bad shared patch halts on staging, and production is refused",
+    async () => {
+      const before = await configOfProduction();
+      write("team/patches/global/kubelet.yaml", flag("no-such-flag"));
+      await commit(project);
+      expect(await staging.expectUpFails()).toContain("no-such-flag");
+      const { exitCode, all } = await production.spawnUp();
+      expect(all).toMatch(/\[follows].*has failed with team\/patches\/global\/kubelet.yaml/s);
+      expect([exitCode, await configOfProduction()]).toEqual([1, before]);
+      expect((await production.spawn("phoebe", ["status"])).all).toContain("[follows]");
+      return all;
+    },
+  );
+
+  await step("a hotfix reaches production meanwhile, and the halted patch does not", async () => {
+    const [, recipe = ""] = /git (switch --create hotfix \w+)/.exec(refusal) ?? [];
+    await git(project, ...recipe.split(" "));
+    write("team/patches/global/sysctls.yaml", sysctl("vm.swappiness", "23"));
     await commit(project);
-    expect(await staging.expectUpFails()).toContain("no-such-flag");
-    const { exitCode, all } = await production.spawnUp();
-    expect(all).toMatch(
-      /\[follows].*has not ended green with team\/patches\/global\/kubelet.yaml/s,
-    );
-    expect([exitCode, await configOfProduction()]).toEqual([1, before]);
+    await production.upWithoutCheck({ PHOEBE_ALLOW: "check/follows" });
+    const config = await configOfProduction();
+    expect(config).toMatch(/vm.swappiness: "?23/);
+    expect(config).not.toContain("no-such-flag");
+    await git(project, "switch", "--quiet", "main");
+    expect((await production.spawnUp()).all).toContain("[behind-checkout]");
+    await git(project, "merge", "--quiet", "--no-edit", "hotfix");
   });
 
   await step("its correction reaches both, in order", async () => {
     write("team/patches/global/kubelet.yaml", flag("max-pods"));
     await commit(project);
-    expect(await production.preview()).toContain("has not ended green");
-    await staging.upWithoutCheck();
+    expect(await production.preview()).toContain("has not applied");
+    await staging.up();
+    await production.configure({ follows: { stack: "staging", for: "48h" } });
+    expect(await production.preview()).toMatch(/has run .* for \d+[sm] of the required 48h/);
+    await production.configure({ follows: { stack: "staging", for: "1s" } });
     await production.up();
     expect(await configOfProduction()).toContain("max-pods");
   });
@@ -86,18 +107,7 @@ test("a shared patch reaches production only after staging has ended green with 
     await git(project, "checkout", "--quiet", "main");
   });
 
-  await step("status and backup work with restricted roles", async () => {
-    const issue = async (role: string) => {
-      const file = join(production.folder, role.replaceAll(":", "-"));
-      await production.run("phoebe", "talosconfig", "--role", role, "--out", file);
-      return `--talosconfig=${file}`;
-    };
-    const kubeconfig = `--kubeconfig=${join(production.folder, "kubeconfig.production")}`;
-    const status = await production.expectHealthy(await issue("os:reader"), kubeconfig);
-    expect(status).toMatch(/run the declared versions.*cilium.*Not compared.*machine configs/s);
-    const snapshot = await production.run("phoebe", "backup", await issue("os:etcd:backup"));
-    expect(existsSync(join(project, snapshot))).toBe(true);
-  });
+  await actOnCall(production, "production-c1", project);
 
   await production.stop();
   await staging.writeCredentials();

@@ -15,6 +15,7 @@ import (
 
 // firstVersions has the first Talos version of each resource type that older versions lack.
 var firstVersions = map[string]string{
+	runtime.BootIDType:                  "v1.14",
 	runtime.KernelCmdlineType:           "v1.11",
 	runtime.UnattendedInstallStatusType: "v1.14",
 }

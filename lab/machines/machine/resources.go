@@ -46,7 +46,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&network.ResolverSpec{}, &network.TimeServerSpec{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
-	&runtime.Version{}, &runtime.KernelCmdline{}, &runtime.MetaKey{},
+	&runtime.Version{}, &runtime.KernelCmdline{}, &runtime.MetaKey{}, &runtime.BootID{},
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
@@ -157,7 +157,10 @@ func (t *runningTalos) publishMachineResources() error {
 	platform := runtime.NewPlatformMetadataSpec(runtime.NamespaceName, runtime.PlatformMetadataID)
 	platform.TypedSpec().Platform = "metal"
 
-	all := []resource.Resource{version, security, cmdline, platform}
+	boot := runtime.NewBootID()
+	boot.TypedSpec().BootID = t.bootID
+
+	all := []resource.Resource{version, security, cmdline, platform, boot}
 	_, err := t.publish(slices.Concat(all, t.defaultDisks(), t.extensionStatuses())...)
 
 	return errors.Join(

@@ -68,7 +68,7 @@ export async function patchNode(api: KubernetesClient, name: string, body: objec
  */
 export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
 
-/** With a bearer token, the client's certificate and key may be empty. A drain needs both. */
+/** With a bearer token, the client's certificate and key may be empty. */
 export type KubernetesLogin = Credentials & { readonly token?: string };
 
 /** The client for a control plane node's API server. It uses HTTPS, and kubectl for drains. */

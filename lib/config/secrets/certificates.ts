@@ -47,13 +47,18 @@ export function userCredentials({ certs: { os } }: Bundle, nowMs = Date.now()): 
 
 /** Returns new administrator credentials for the Kubernetes API, valid for 50 minutes. */
 export function kubernetesCredentials(bundle: Bundle): Credentials {
-  return issueKubernetesAdmin(bundle, "phoebe", 50 * minuteMs);
+  return issueKubernetesClient(bundle, "phoebe", 50 * minuteMs);
 }
 
-/** Returns new administrator credentials for the Kubernetes API, for a user name. */
-export function issueKubernetesAdmin(bundle: Bundle, user: string, ttlMs: number): Credentials {
+/** Returns new credentials for the Kubernetes API: by default, an administrator's. */
+export function issueKubernetesClient(
+  bundle: Bundle,
+  user: string,
+  ttlMs: number,
+  group = adminGroup,
+): Credentials {
   return issueWithNewKey(bundle.certs.k8s, ttlMs, {
-    subject: { organization: adminGroup, commonName: user },
+    subject: { organization: group, commonName: user },
     key: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
   });
 }

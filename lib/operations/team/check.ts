@@ -44,7 +44,12 @@ import { emptyState, readState, type StackState } from "./state.ts";
 export interface TeamVerdict {
   /** With the user's overrides applied. */
   readonly findings: readonly Finding[];
-  readonly records: { readonly applied?: Applied; readonly finished?: Finished };
+  readonly records: {
+    readonly applied?: Applied;
+    readonly finished?: Finished;
+    /** What a run that leaves work undone stores instead of `finished`. */
+    readonly lastFinished?: Finished;
+  };
   /** Whether the run only takes back the last change. */
   readonly isRevert: boolean;
 }
@@ -93,7 +98,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
     const changesManifest = Object.keys({ ...own?.files, ...next.files }).some(
       (file) => manifestTest(inputs)(file) && own?.files[file] !== next.files[file],
     );
-    const { finished, attempts } = recordRun(state, next, {
+    const { finished, lastFinished, attempts } = recordRun(state, next, {
       ownFiles: digestFiles(projectRoot, stackFiles),
       hasWork: hasWork(planned.plan) || changesManifest,
       mayStop: Boolean(options.keepsToWindows) && !isRevert,
@@ -107,6 +112,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
       records: {
         applied: attempts ? { ...(applied ?? nothingApplied), attempts } : applied,
         finished,
+        lastFinished,
       },
       isRevert,
     };

@@ -127,6 +127,9 @@ const versionsOf = ({ talos, kubernetes, charts }: Finished): Record<string, str
   ...Object.fromEntries(Object.entries(charts).map(([name, version]) => [name, [version]])),
 });
 
+/** A record that keeps its time if it is stored again. */
+type Timed = Finished & { readonly storedAt?: number };
+
 /** A history forgets older entries. */
 const maxEntries = 100;
 /** How many runs are remembered between two that succeed. */
@@ -180,7 +183,7 @@ export function recordRun(
   state: StackState,
   next: Finished,
   run: { ownFiles: Digests; hasWork: boolean; mayStop: boolean; now: number },
-): { attempts?: string; finished: Finished & { storedAt?: number } } {
+): { attempts?: string; finished: Timed; lastFinished?: Timed } {
   const { ownFiles, hasWork, mayStop, now } = run;
   const { closed, open } = readRuns(state);
   const [lastPass, last] = [closed.at(-1), open.at(-1) ?? closed.at(-1)];
@@ -198,8 +201,9 @@ export function recordRun(
 
   const isUnchanged = lastPass && open.length === 0 && isSameState(attempt, lastPass);
   const previous = state.read(finishedRecord);
-  if (isUnchanged && !hasWork && previous?.history)
-    return { attempts, finished: { ...previous, storedAt: state.storedAt(finishedRecord) } };
+  const lastFinished = previous && { ...previous, storedAt: state.storedAt(finishedRecord) };
+  if (isUnchanged && !hasWork && lastFinished?.history)
+    return { attempts, finished: lastFinished, lastFinished };
   const old = lastPass?.files ?? files;
   const replaced = Object.fromEntries(
     listChanged(old, files).map((file) => [file, old[file] ?? ""]),
@@ -215,7 +219,8 @@ export function recordRun(
           replaced: { ...lastPass?.replaced, ...replaced },
         } as const,
       ];
-  return { attempts, finished: { ...next, history: packHistory(history.slice(-maxEntries)) } };
+  const finished = { ...next, history: packHistory(history.slice(-maxEntries)) };
+  return { attempts, finished, lastFinished };
 }
 
 /** What decides whether a run has to wait for its leader. */

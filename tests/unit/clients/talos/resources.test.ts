@@ -30,10 +30,16 @@ const answersOf = (name: ResourceType) =>
 const names = Object.keys(resourceTypes) as ResourceType[];
 const unrecorded = names.filter((name) => answersOf(name).length === 0);
 
-// The recorded virtual machines have no PCI devices or processors, and the first two types were
+// The recorded virtual machines have no PCI devices or processors, and the first three types were
 // not recorded.
 test("only the types that the recordings lack are untested here", () => {
-  expect(unrecorded).toEqual(["etcdmembershipstatuses", "meta", "pcidevices", "processors"]);
+  expect(unrecorded).toEqual([
+    "bootid",
+    "etcdmembershipstatuses",
+    "meta",
+    "pcidevices",
+    "processors",
+  ]);
 });
 
 test.each(names.filter((name) => !unrecorded.includes(name)))(
