@@ -61,7 +61,10 @@ export const nodeSpecSchema = nodeImageSchema.extend({
   literals: z.record(z.string(), z.array(z.number()).readonly()).optional(),
 });
 /** A node's complete declaration. It holds secrets. */
-export type NodeSpec = Readonly<z.infer<typeof nodeSpecSchema>>;
+export type NodeSpec = Readonly<z.infer<typeof nodeSpecSchema>> & {
+  /** Set if the credentials cannot read the node's config, for which `machineConfig` stands in. */
+  readonly isConfigAssumed?: boolean;
+};
 
 export const clusterRefSchema = z.object({
   name: z.string(),
@@ -149,10 +152,10 @@ export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "con
 
 /**
  * A worker's declared labels and taints. Undefined for a control plane node, which is allowed to
- * set them on itself.
+ * set them on itself, and for a node that is not known to have them in its config.
  */
 export const declaredMetadataOf = (node: NodeSpec): NodeMetadata | undefined =>
-  isControlPlane(node) ? undefined : metadataIn(node.machineConfig);
+  isControlPlane(node) || node.isConfigAssumed ? undefined : metadataIn(node.machineConfig);
 
 /** Copies only the fields of `NodeRef`, leaving out the config and its secrets. */
 export const refOf = ({
