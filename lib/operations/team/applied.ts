@@ -90,11 +90,22 @@ export const appliedRecord: RecordKind<Applied> = {
 /** The record of a project without a commit. */
 export const nothingApplied: Applied = { edits: pack([]) };
 
-/** Returns the commit of the last run that had work. In format 1, only the edits have it. */
-export function lastCommitOf(applied: Applied | undefined): string | undefined {
+/** The commit of the last run that had work, and the files that were applied with further edits. */
+export interface LastApplied {
+  readonly commit: string;
+  readonly uncommitted: readonly string[];
+}
+
+/** Returns what the last run has applied. In format 1, only the edits have its commit. */
+export function lastAppliedIn(applied: Applied | undefined): LastApplied | undefined {
   const edits = editsIn(applied);
   const last = lastRunOf(edits);
-  return applied?.last?.commit ?? edits.find(({ run }) => run === last)?.commit;
+  const commit = applied?.last?.commit ?? edits.find(({ run }) => run === last)?.commit;
+  if (!commit) return undefined;
+  const own = edits.filter(
+    (edit) => edit.commit === commit && !edit.isCommitted && !edit.isIgnored,
+  );
+  return { commit, uncommitted: [...new Set(own.map(({ file }) => file))] };
 }
 
 const maxEarlierValues = 8;

@@ -21,7 +21,7 @@ import type { PlannedStack } from "../plan-stack.ts";
 import {
   type Applied,
   appliedRecord,
-  lastCommitOf,
+  lastAppliedIn,
   listChangedPaths,
   nothingApplied,
   openCheckout,
@@ -212,7 +212,7 @@ function checkLeader(
       follower: name,
       leader: stack,
       soak,
-      lastCommit: lastCommitOf(stored),
+      lastApplied: lastAppliedIn(stored),
       stateError: state instanceof UserError ? state : undefined,
       filesError: leader instanceof UserError ? leader : undefined,
     }),

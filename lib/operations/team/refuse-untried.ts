@@ -5,14 +5,15 @@ import { command, type Remedy, repair } from "../../rollout/stop/remedy.ts";
 import { oneLine } from "../../util/lines.ts";
 import { docLink } from "../../util/paths.ts";
 import { abbreviate } from "../../util/strings.ts";
+import type { LastApplied } from "./applied.ts";
 import type { Doubt, Item, Soak } from "./history.ts";
 
 interface Circumstances {
   readonly follower: string;
   readonly leader: string;
   readonly soak: Soak;
-  /** The commit that the follower has last applied. */
-  readonly lastCommit?: string;
+  /** By the follower. */
+  readonly lastApplied?: LastApplied;
   /** Why the leader's state cannot be read. */
   readonly stateError?: Error;
   /** Why the leader's files are invalid. */
@@ -21,7 +22,7 @@ interface Circumstances {
 
 /** Says what the leader has done with each item, and how to go on. */
 export function refuseUntried(doubts: readonly Doubt[], circumstances: Circumstances): Finding {
-  const { follower, leader, soak, lastCommit, stateError, filesError } = circumstances;
+  const { follower, leader, soak, lastApplied, stateError, filesError } = circumstances;
   const groups = Map.groupBy(doubts, (doubt) => JSON.stringify({ ...doubt, item: undefined }));
   const clauses = [...groups.values()].map((group) =>
     describe(group[0] as Doubt, namesOf(group), soak),
@@ -34,11 +35,14 @@ export function refuseUntried(doubts: readonly Doubt[], circumstances: Circumsta
     ...(stateError ? [stateError.message] : []),
     ...(filesError ? [`The files of ${leader} are invalid: ${filesError.message}`] : []),
   ];
-  const hotfix = (commit: string) =>
+  const hotfix = ({ commit, uncommitted }: LastApplied) =>
     command(
       `To ship a hotfix without these changes, start from the commit that ${follower} has last ` +
-        `applied: git switch --create hotfix ${commit.slice(0, 10)}. See ` +
-        `${docLink("guides/work-as-a-team.md#ship-a-hotfix")}.`,
+        `applied: git switch --create hotfix ${commit.slice(0, 10)}. ` +
+        (uncommitted.length > 0
+          ? `Bring along the uncommitted edits of ${abbreviate(uncommitted)} that were applied with it. `
+          : "") +
+        `See ${docLink("guides/work-as-a-team.md#ship-a-hotfix")}.`,
     );
   return refusal(
     "follows",
@@ -46,7 +50,7 @@ export function refuseUntried(doubts: readonly Doubt[], circumstances: Circumsta
     stateError
       ? repair(`Let this run read the state of ${leader}, in the same backend.`)
       : firstStep(doubts, circumstances),
-    ...(lastCommit ? [hotfix(lastCommit)] : []),
+    ...(lastApplied ? [hotfix(lastApplied)] : []),
   );
 }
 

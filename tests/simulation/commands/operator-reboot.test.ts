@@ -74,3 +74,10 @@ test("a kubeconfig that may not drain is refused at once", async () => {
   const { error } = await rebootAsOperator(await smallCluster(), "w1", false);
   expect(error).toContain("may not evict pods");
 });
+
+test("a label that only the checkout has is not set", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch({ machine: { nodeLabels: { "node-role.kubernetes.io/db": "" } } }, "w1");
+  expect((await rebootAsOperator(sim, "w1")).error).toBeFalsy();
+  expect(Object.keys(sim.nodeObject("w1").metadata.labels ?? {}).join()).not.toContain("db");
+});

@@ -6,12 +6,13 @@ import { changesBetween } from "../../../../lib/machine-config/parse.ts";
 import {
   type Applied,
   Checkout,
-  lastCommitOf,
+  lastAppliedIn,
   listChangedPaths,
   openCheckout,
 } from "../../../../lib/operations/team/applied.ts";
 import { describeFinding } from "../../../../lib/rollout/format/plan.ts";
 import { showChanges } from "../../../../lib/rollout/model/show-changes.ts";
+import { runGit } from "../../../../lib/util/git.ts";
 import { fromStored } from "../../../../lib/util/stored.ts";
 import { formats, readFixture } from "../../../formats/formats.ts";
 import { git, project } from "../../../support/project.ts";
@@ -161,11 +162,37 @@ test.each([
   expect(up(bob)).toEqual(Array(refusals).fill(expect.stringContaining("which git ignores")));
 });
 
+test("the last applied commit comes with the files that had uncommitted edits", () => {
+  const { ada, edit } = team();
+  edit(ada, "disk.yaml", disk);
+  const { record } = new Checkout(ada, { all: files, patches: [] }, "key").record(undefined, "ada");
+  expect(lastAppliedIn(record)).toEqual({
+    commit: runGit(ada, "rev-parse", "HEAD").stdout.trim(),
+    uncommitted: ["disk.yaml"],
+  });
+});
+
+test("a revert of a file that a filter encrypts passes in another clone", () => {
+  const { ada, commit, inTime, up, clone } = team();
+  const rot13 = "tr a-z n-za-m";
+  const filters = [
+    ["filter.crypt.clean", rot13],
+    ["filter.crypt.smudge", rot13],
+  ];
+  for (const setting of filters) git(ada, "config", ...setting);
+  commit(ada, ".gitattributes", "disk.yaml filter=crypt");
+  commit(ada, "disk.yaml", disk);
+  up(ada);
+  const bob = clone(...filters.map((setting) => `--config=${setting.join("=")}`));
+  inTime(bob, "revert", "--no-edit", "HEAD");
+  expect(up(bob)).toEqual([]);
+});
+
 test("a record of format 1 tells its last commit, and keeps its edits", () => {
   const stored = readFixture("applied", 1).samples.edit;
   const old = fromStored(formats.applied, stored, { name: "", ifDamaged: "" });
   const edits = JSON.parse(inflateRawSync(Buffer.from(old.edits, "base64")).toString());
-  expect(lastCommitOf(old)).toBe(edits[0].commit);
+  expect(lastAppliedIn(old)?.commit).toBe(edits[0].commit);
 
   const { ada, commit, clone } = team();
   const open = (root: string) => new Checkout(root, { all: ["a.yaml"], patches: [] }, "key");

@@ -69,7 +69,8 @@ class Staging implements StackState {
       : Object.entries(wanted).map(([file, digest]) => ({ file, digest }));
     const soak = { seconds: hours * hour, now: this.now };
     const doubts = listDoubts(readHistory(this), items, soak);
-    const names = { follower: "production", leader: "staging", lastCommit: "c0ffee".repeat(6) };
+    const lastApplied = { commit: "c0ffee".repeat(6), uncommitted: ["own.yaml"] };
+    const names = { follower: "production", leader: "staging", lastApplied };
     return doubts.length > 0 ? describeFinding(refuseUntried(doubts, { ...names, soak })) : "";
   }
 }
@@ -180,7 +181,9 @@ test("a record of format 1 keeps its files and versions, and is timed from the n
 });
 
 test("a refusal says where a hotfix starts", () => {
-  expect(staging().judge({ a: "1" })).toContain("git switch --create hotfix c0ffeec0ff.");
+  expect(staging().judge({ a: "1" })).toContain(
+    "git switch --create hotfix c0ffeec0ff. Bring along the uncommitted edits of own.yaml",
+  );
 });
 
 test("follows takes a name, or a name and a time", () => {
