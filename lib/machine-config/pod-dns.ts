@@ -10,17 +10,23 @@ import { configuresLegacyLink, endsDefaultDhcp } from "./network.ts";
 import { documentsIn } from "./parse.ts";
 import { readAll, readSetting } from "./read.ts";
 
-/** Returns a text that differs between two configs if they may give pods other name servers. */
-export function podUpstreamIn(config: string): string {
+/** Returns the name servers that a config gives to pods, as a text. Undefined if it has none. */
+export function declaredPodUpstreamIn(config: string): string | undefined {
   const documents = documentsIn(config);
   if (readSetting(documents, "forwardsPodDns") === true) return "host";
-  // Only the host speaks DNS over TLS or HTTPS.
   const declared = readAll(documents, "nameservers");
+  if (declared.length === 0) return undefined;
+  // Only the host speaks DNS over TLS or HTTPS.
   const plain = declared.filter((each) => (valueAt(each, "protocol") ?? "Do53") === "Do53");
-  if (declared.length > 0) return plain.map((each) => valueAt(each, "address") ?? each).join();
-  // The servers come from the leases, or else they are Talos's defaults.
+  return plain.map((each) => valueAt(each, "address") ?? each).join();
+}
+
+/** Returns a text that differs between two configs if they may give pods other name servers. */
+export function podUpstreamIn(config: string): string {
+  // Without declared servers, they come from the leases, or else they are Talos's defaults.
   const hasDefaultDhcp = !endsDefaultDhcp(config) && !configuresLegacyLink(config);
-  return JSON.stringify([hasDefaultDhcp, readAll(documents, "dhcp").filter(Boolean)]);
+  const leases = readAll(documentsIn(config), "dhcp").filter(Boolean);
+  return declaredPodUpstreamIn(config) ?? JSON.stringify([hasDefaultDhcp, leases]);
 }
 
 /** Whether an edit may give a node's new pods other name servers than its running pods have. */

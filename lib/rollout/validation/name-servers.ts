@@ -11,7 +11,7 @@ import {
 } from "../../machine-config/network.ts";
 import { needsDnsForTime } from "../../machine-config/next-boot.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
-import { editsPodUpstream } from "../../machine-config/pod-dns.ts";
+import { declaredPodUpstreamIn } from "../../machine-config/pod-dns.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import type { ObservedServers } from "../observe/machine-facts.ts";
@@ -67,12 +67,12 @@ function refuseDeadlock(config: string, servers: ObservedServers): Finding[] {
 /** Says what an edit of the name servers that pods get does to running pods (actions/dns-pods.ts). */
 export function warnOfPodUpstream(node: NodeSpec, active: string): Finding[] {
   const { machineConfig, talosVersion } = node;
-  if (!editsPodUpstream(active, machineConfig)) return [];
+  if (declaredPodUpstreamIn(active) === declaredPodUpstreamIn(machineConfig)) return [];
   if (modeOf(changesBetween(active, machineConfig), talosVersion) === "reboot") return [];
   return [
     warning(
-      "pods get other name servers, so its CoreDNS pods are replaced, one at a time. Other pods " +
-        "with hostNetwork or dnsPolicy: Default keep the previous ones until they are replaced",
+      "pods get other name servers, so any CoreDNS pods are replaced, one at a time. Other pods " +
+        "with hostNetwork or dnsPolicy: Default keep the previous servers until their node reboots",
     ),
   ];
 }
