@@ -153,8 +153,8 @@ export async function findUpstreamFaults(
 ): Promise<Condition[]> {
   const outcome = before.resolves ? await testUpstream(context, node, config) : undefined;
   if (!outcome || outcome.kind === "passed" || outcome.kind === "no-room") return [];
-  const fault = condition(nodeSubject(node), "ExternalNamesResolve", {
-    reason: "UpstreamFailed",
+  const fault = condition(nodeSubject(node, "dns-upstream"), "UpstreamAnswers", {
+    reason: "LookupFailed",
     message: outcome.message,
     error: outcome.error,
     ...(outcome.kind !== "failed" && { status: "Unknown" }),
@@ -213,8 +213,8 @@ export async function replaceDnsPods(
     return [];
   } catch (error) {
     if (!(error instanceof TimeoutError)) throw error;
-    const fault = condition(nodeSubject(node), "ExternalNamesResolve", {
-      reason: "DnsPodsNotReplaced",
+    const fault = condition(nodeSubject(node, "dns-pods"), "DnsPodsReplaced", {
+      reason: "TimedOut",
       message: `its CoreDNS pods need the new name servers, and could not be replaced: ${error.stop.facts?.join("; ")}`,
       ...(!isAnswered && { status: "Unknown" }),
     });

@@ -67,6 +67,8 @@ export type ConditionType =
   | "HardwarePresent"     // A disk, a device's driver or a resource is back after a reboot.
   | "KernelArgumentSet"   // The node has booted with a kernel argument of its schematic.
   | "RoomKept"            // An edit has left it room for the pods that it had.
+  | "UpstreamAnswers"     // The name servers that it gives to pods still resolve an outside name.
+  | "DnsPodsReplaced"     // Its pods of the cluster's DNS have started with those name servers.
   | "NodeIpKept"          // Its Node and its etcd have the addresses that they had before.
   | "LinkPresent"         // The node has a link that its config uses. `status` reads this too.
   | "AddressPresent"      // It has an address that its config assigns. `status` reads this too.

@@ -114,9 +114,19 @@ describe("no pod is replaced", () => {
     const { sim, dns } = await edited(direct, forwarding);
     dns.podsReachHost = false;
     const run = await sim.up();
-    expectFailed(run, ["rolled-back", { nodes: ["c1"], fact: "CoreDNS" }]);
+    const override = /^node\/c1\/dns-upstream$/;
+    expectFailed(run, ["rolled-back", { nodes: ["c1"], fact: "CoreDNS", override }]);
     expect([removalsIn(run), dns.broken]).toEqual([[], []]);
   });
+});
+
+test("the override of the upstream's test lets the edit through", async () => {
+  const { sim, dns } = await edited(direct, forwarding);
+  dns.podsReachHost = false;
+  // Such a CoreDNS forwards to servers of its own.
+  sim.cluster.probePods.resolvesOutside = (client, spec) =>
+    spec.dnsPolicy !== "Default" || dns.resolvesOutside(client, spec);
+  await converge(sim, { allow: ["c1", "w1", "w2"].map((each) => `node/${each}/dns-upstream`) });
 });
 
 describe("a budget that allows no eviction", () => {
