@@ -83,7 +83,8 @@ const nodeSchema = z.strictObject(
       .describe("The node's role. To change it, remove the node and add it again."),
     address: ipAddress().describe(
       "The IPv4 or IPv6 address at which phoebe reaches the node. You assign it to the machine " +
-        "yourself, with a DHCP reservation or a patch.",
+        "yourself, with a DHCP reservation or a patch. With `from-program`, your Pulumi program " +
+        "passes it to `TalosCluster`.",
     ),
     maintenanceAddress: ipAddress()
       .optional()
@@ -172,6 +173,13 @@ const secretsCommand = z.strictObject({
     ),
 });
 
+const secretsInConfig = z.strictObject({
+  bundle: z
+    .string()
+    .min(1)
+    .describe("The content of a secrets file, as a `secure:` value that Pulumi has encrypted."),
+});
+
 /**
  * Settings for a throwaway copy of a cluster, which runs in the same project as the original. They
  * are honoured in any stack file, but are left out of the editor's schema and the reference.
@@ -191,7 +199,8 @@ export const clusterSchema = z.strictObject({
     "The cluster's name in the machine configs, the kubeconfig and the names of snapshots.",
   ),
   endpoint: stringMatching(
-    /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
+    // `parseCluster` replaces `from-program`, so only editors meet it here.
+    /^(from-program|https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5})$/,
     "expected https://<host>:<port> without a path, such as https://10.80.0.8:6443 or " +
       "https://[fd00::8]:6443",
   )
@@ -201,7 +210,8 @@ export const clusterSchema = z.strictObject({
     })
     .describe(
       "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is a control plane " +
-        "node, a virtual IP or a load balancer. Write an IPv6 address in brackets.",
+        "node, a virtual IP or a load balancer. Write an IPv6 address in brackets. With " +
+        "`from-program`, your Pulumi program passes it to `TalosCluster`.",
     ),
   talosVersion: version("v1.14.1").describe(
     "The Talos version, such as `v1.15.0`. Raise it to upgrade, by at most one minor version.",
@@ -226,14 +236,15 @@ export const clusterSchema = z.strictObject({
         "its machine.",
     ),
   secrets: z
-    .union([anyPath(), secretsCommand], {
+    .union([anyPath(), secretsCommand, secretsInConfig], {
       error: "expected a file from `talosctl gen secrets`, or { command: [program, argument, …] }",
     })
     .optional()
     .describe(
       "The cluster's certificates and keys, in the format of `talosctl gen secrets`: a file, " +
-        "or a command that prints them. A file must contain 1Password references, be encrypted " +
-        "with SOPS, or be ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
+        "a command that prints them, or a secret of the stack's config. A file must contain " +
+        "1Password references, be encrypted with SOPS, or be ignored by git. Defaults to " +
+        "`stacks/<clusterName>/talsecret.yaml`.",
     ),
   imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
@@ -401,7 +412,7 @@ export interface Cluster extends Settings {
 /** An entry of `nodes`. */
 export type Node = Cluster["nodes"][number];
 
-/** A secrets file, or a command that prints one. */
+/** A secrets file, a command that prints one, or its content. */
 export type SecretsSource = NonNullable<Settings["secrets"]>;
 
 /** Returns the secrets source of a stack's settings, without validating the other keys. */
@@ -432,11 +443,18 @@ function allowQuoted(schema: z.core.JSONSchema._JSONSchema): unknown {
   return { ...schema, type: [schema.type, "string"], pattern };
 }
 
+/** A value that Pulumi has encrypted, as a stack file has it. */
+const secureValue = { type: "object", required: ["secure"] } as const;
+
 /** Returns the JSON Schema of `Pulumi.<stack>.yaml`, for completion and validation in editors. */
 export function stackFileSchema(project: string): object {
   const { properties = {}, required = [] } = z.toJSONSchema(clusterSchema, {
     io: "input",
     target: "draft-7",
+    override({ zodSchema, jsonSchema }) {
+      if (zodSchema === secretsInConfig.shape.bundle)
+        Object.assign(jsonSchema, secureValue, { minLength: undefined });
+    },
   });
   const prefixed = (key: string) => `${project}:${key}`;
   return {
