@@ -2,20 +2,27 @@
 
 import { spawnSync } from "node:child_process";
 import { localBackendUrl } from "../lib/setup/backend.ts";
-import { hasBackend } from "../lib/setup/project.ts";
+import { describeMissingCluster, hasBackend, mentionsCluster } from "../lib/setup/project.ts";
 import { shellWord } from "../lib/util/command-line.ts";
 import { forStream, screenStyle as style } from "../lib/util/style.ts";
-import { printToStderr } from "./print.ts";
+import { print, printToStderr } from "./print.ts";
 import { canPrompt } from "./prompt.ts";
 import { stackInEnvironment } from "./select-stack.ts";
 
 /**
  * Creates the Pulumi stack unless it exists, and selects it. If that cannot be done now, the user
- * gets the command for it.
+ * gets the command for it. If the project had a program of its own, it prints what that lacks.
  *
  * @returns The commands that are left to bring the stack up.
  */
 export function createStack(root: string, stack: string): string[] {
+  const commands = selectStack(root, stack);
+  if (mentionsCluster(root)) return commands;
+  print(`\n${describeMissingCluster()}`);
+  return ["# First add TalosCluster to your program, as shown above.", ...commands];
+}
+
+function selectStack(root: string, stack: string): string[] {
   // `pulumi up --stack` can create a stack, but does not select it. Later advice, which is a plain
   // `pulumi up`, would then open a menu or go to another stack.
   // Pulumi refuses a name without --stack if PULUMI_OPTION_STACK is set.

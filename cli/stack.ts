@@ -2,6 +2,7 @@
 import type { ToolName } from "../lib/clients/tools.ts";
 import { checkTools, toolsToLoadStack } from "../lib/config/check-tools.ts";
 import { parseCluster } from "../lib/config/cluster.ts";
+import { usesProgram } from "../lib/config/from-program.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../lib/config/load.ts";
 import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import {
@@ -27,7 +28,8 @@ export async function openSelectedStack(
   tools: readonly ToolName[] = [],
 ): Promise<OpenedStack> {
   const stack = locateStack(name ?? (await selectedStack(tools)));
-  if (needsPulumi(readStackConfig(projectRoot, stack.file))) await requirePulumi(tools);
+  const config = readStackConfig(projectRoot, stack.file);
+  if (needsPulumi(config) || usesProgram(config.settings)) await requirePulumi(tools);
   const { settings } = await resolveSettings(stack);
 
   const cluster = parseCluster(settings);

@@ -26,7 +26,11 @@ export interface ClusterNode {
   readonly hostname: string;
   /** Whether the node runs etcd and the Kubernetes control plane. */
   readonly role: "controlplane" | "worker";
-  /** The IP address of the node's Talos API. */
+  /**
+   * The IP address of the node's Talos API.
+   *
+   * @throws {pulumi.RunError} When read, if it is `from-program`.
+   */
   readonly address: string;
   /** The CPU architecture. */
   readonly arch: "amd64" | "arm64";

@@ -5,6 +5,7 @@ import { apiServerUrl } from "../lib/clients/kubernetes/client.ts";
 import type { Bundle } from "../lib/config/secrets/bundle.ts";
 import { findKubernetesAdminProblem } from "../lib/config/secrets/certificates.ts";
 import { isControlPlane, type NodeSpec, sortByHostname } from "../lib/rollout/model/declared.ts";
+import { isPlaceholder } from "../lib/util/address.ts";
 import { shellWord } from "../lib/util/command-line.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { sha256 } from "../lib/util/strings.ts";
@@ -83,7 +84,11 @@ export class Kubeconfig extends pulumi.ComponentResource {
     const forServer = (server: string) =>
       credentials.apply((resolved) => kubeconfigFor(args.clusterName, server, resolved));
     this.forUsers = forServer(args.endpoint);
-    this.forStack = forServer(apiServerUrl(args.readyApiServer ?? node));
+    const server = args.readyApiServer ?? node;
+    // The Kubernetes provider connects in a preview too, unless its kubeconfig is unknown.
+    this.forStack = isPlaceholder(server)
+      ? credentials.apply(() => pulumi.unknown as unknown as string)
+      : forServer(apiServerUrl(server));
     this.registerOutputs();
   }
 }

@@ -48,9 +48,10 @@ import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig, selectIssuer } from "./kubeconfig.ts";
 import { connectionSettings, KubernetesProvider } from "./kubernetes-provider.ts";
+import type { Machine } from "./machines.ts";
 import { pluginProviders } from "./plugin-providers.ts";
 import { awaitOutput } from "./program/await-output.ts";
-import type { LoadedStack } from "./program/load-stack.ts";
+import { type LoadedStack, prepareCluster } from "./program/load-stack.ts";
 import { throwForPulumi } from "./program/log.ts";
 import { oncePerRun } from "./program/once-per-run.ts";
 import { followRun } from "./program/progress.ts";
@@ -70,6 +71,15 @@ export interface TalosClusterArgs {
    * command reads the same declaration as `pulumi up`.
    */
   readonly stack: LoadedStack;
+  /**
+   * By hostname, the machines that this program creates. Each node with `address: from-program`
+   * needs one. Nodes are observed and installed after their machines exist.
+   */
+  readonly machines?: Readonly<Record<string, Machine>>;
+  /**
+   * The URL of the Kubernetes API, if `phoebe:endpoint` is `from-program`. It must not be secret.
+   */
+  readonly endpoint?: pulumi.Input<string>;
 }
 
 /** What the cluster's outputs and the user's provider are made from. */
@@ -89,8 +99,9 @@ interface Created {
  *
  * @example
  * const stack = await loadStack();
- * const machines = stack.nodes.map(({ hostname }) => new Vm(hostname, {}, { protect: true }));
- * const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
+ * const vm = new Vm("c1", {}, { protect: true });
+ * const machines = { c1: { resource: vm, address: vm.ipv4Address } };
+ * const cluster = new TalosCluster("cluster", { stack, machines });
  */
 export class TalosCluster extends pulumi.ComponentResource {
   /**
@@ -113,20 +124,25 @@ export class TalosCluster extends pulumi.ComponentResource {
 
   /**
    * @param name - The resource's name in Pulumi. The cluster's own name is `phoebe:clusterName`.
-   * @throws {pulumi.RunError} If the program has already created a `TalosCluster`.
+   * @throws {pulumi.RunError} If the program has already created a `TalosCluster`, if the
+   *   arguments do not match the stack file, or if a machine is not protected.
    */
-  constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
+  constructor(name: string, args: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
+    const { stack, machines, endpoint } = args;
     assertOnlyCluster(name);
+    const plan = prepareCluster(stack, { machines, endpoint });
     const providers = pluginProviders(stack.imageFactoryUrl);
-    super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
+    const dependsOn = Object.values(machines ?? {}).map(({ resource }) => resource);
+    const options = pulumi.mergeOptions(opts, { providers, dependsOn });
+    super("phoebe:index:TalosCluster", name, {}, options);
 
     // Wait for `dependsOn`, because planning reads the machines. This component gets its URN once
     // its dependencies exist.
-    const createsMachines = Boolean(opts?.dependsOn);
+    const createsMachines = Boolean(opts?.dependsOn) || dependsOn.length > 0;
     const machinesExist = createsMachines ? awaitOutput(this.urn) : Promise.resolve("");
     const created = machinesExist.then(async () => {
-      const planned = await stack.plan();
-      return planned ? this.#createResources(planned, createsMachines) : placeholdersFor(stack);
+      const planned = await plan();
+      return planned ? this.#createResources(planned, createsMachines) : placeholdersFor(args);
     });
     this.#created = created;
     this.clusterId = pulumi.output(created.then(({ clusterId }) => clusterId));
@@ -313,9 +329,12 @@ function assertOnlyCluster(name: string): void {
 }
 
 /** The outputs in a user's unit test. The configs have the real form, but no credentials. */
-function placeholdersFor({ clusterName, endpoint }: LoadedStack): Created {
+function placeholdersFor({ stack, endpoint = stack.endpoint }: TalosClusterArgs): Created {
+  const { clusterName } = stack;
   const credentials = { ca: "", crt: "", key: "" };
-  const kubeconfig = kubeconfigFor(clusterName, endpoint, credentials);
+  const kubeconfig = pulumi
+    .output(endpoint)
+    .apply((url) => kubeconfigFor(clusterName, url, credentials));
   return {
     clusterId: "mocked",
     kubeconfig,

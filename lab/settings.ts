@@ -4,9 +4,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import {
+  decryptSettings,
   needsPulumi,
   type ResolvedSettings,
-  resolveSettings,
 } from "../lib/config/resolve-settings.ts";
 import { readStackConfig, type Settings } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
@@ -45,7 +45,7 @@ export async function readDeclaredSettings(
 
   const savedFile = join(folder, `decrypted.${stack}.json`);
   if (!isLabShell()) {
-    const resolved = await resolveSettings({ name: stack, file }, project).catch(warn);
+    const resolved = await decryptSettings({ name: stack, file }, project).catch(warn);
     if (resolved) {
       // The values also reach the lab's stack file, state and machines, all in this folder.
       ensurePrivateFolder(folder);

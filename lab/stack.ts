@@ -7,6 +7,7 @@ import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
 import { overrideFor } from "../lib/config/checks.ts";
 import { parseCluster } from "../lib/config/cluster.ts";
+import { listAwaitedNodes, withProgramValues } from "../lib/config/from-program.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { type Settings, toPulumiConfig } from "../lib/config/settings.ts";
 import { hostOf, isLoopback } from "../lib/util/address.ts";
@@ -61,6 +62,9 @@ export function deriveStack(folder: string, lab: Lab, original: Settings): Deriv
   const problems = findUnusableSettings(settings);
   if (problems.length > 0) throw new ConfigError(file, problems);
 
+  // The lab does not run the user's program, so it makes up the addresses that come from there.
+  const addresses = new Map(listAwaitedNodes(settings).map((name) => [name, toLoopback(name)]));
+  Object.assign(settings, withProgramValues(settings, { addresses }));
   const declared = parseCluster(settings);
   const copy = join(folder, file);
   const previous = existsSync(copy) ? parse(readFileSync(copy, "utf8")) : {};
@@ -131,7 +135,7 @@ function findUnusableSettings(settings: Settings): Problem[] {
 
 const isRemoteUrl = (value: string) => value.includes("://") && !isLoopback(hostOf(value));
 
-/** Maps an address into 127.0.0.0/8. IPv4 keeps its last three octets, and IPv6 is hashed. */
+/** Maps an address into 127.0.0.0/8. IPv4 keeps its last three octets, and other text is hashed. */
 function toLoopback(address: string): string {
   const octets = isIPv4(address)
     ? address.split(".").slice(1)

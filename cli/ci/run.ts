@@ -1,6 +1,6 @@
 /** Runs programs for `phoebe ci`, and keeps secrets out of what they print. */
 import { execa } from "execa";
-import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.ts";
+import { decryptSettings, needsPulumi } from "../../lib/config/resolve-settings.ts";
 import { readStackConfig, stackFiles } from "../../lib/config/settings.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -12,7 +12,7 @@ export async function registerSecureSettings(name: string | undefined): Promise<
   const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
   if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
 
-  await resolveSettings(locateStack(name || (await selectedStack())));
+  await decryptSettings(locateStack(name || (await selectedStack())));
 }
 
 /** Runs a program, and shows its output without secrets and without commands for a CI runner. */

@@ -4,6 +4,7 @@ import { hostOf } from "../util/address.ts";
 import type { Problem } from "../util/config-error.ts";
 import { ConfigError, parseWith } from "../util/config-error.ts";
 import { findIncompatibility, findSupportWarning, minorOf } from "../util/versions.ts";
+import { withProgramValues } from "./from-program.ts";
 import { findNodeVersionProblem } from "./node-versions.ts";
 import { isSameIdentifier, pinKeys } from "./pin.ts";
 import type { Cluster } from "./schema.ts";
@@ -119,11 +120,12 @@ export function clusterWarnings(cluster: Cluster): Problem[] {
 /**
  * Validates the settings of a stack and applies the defaults.
  *
- * @param values - The settings by key, without the `phoebe:` prefix.
+ * @param values - The settings by key, without the `phoebe:` prefix. Each `from-program` that is
+ *   left among them gets a placeholder.
  * @throws {ConfigError} Lists every invalid value, or else every conflict between values.
  */
 export function parseCluster(values: Record<string, unknown>): Cluster {
-  const settings = parseWith(clusterSchema, values, "configuration");
+  const settings = parseWith(clusterSchema, withProgramValues(values), "configuration");
   const hasWorkers = settings.nodes.some(({ role }) => role === "worker");
   const cluster = {
     ...settings,

@@ -50,6 +50,7 @@ import { schematicVariableWarnings, variableWarnings } from "./previous-tools.ts
 import { withProjectChecks } from "./project-checks.ts";
 import type { Cluster, Node } from "./schema.ts";
 import {
+  assertBundleEncrypted,
   assertSecretsUnshared,
   type Bundle,
   checkValuesFiles,
@@ -90,6 +91,10 @@ export interface OpenedStack extends Stack {
   secretValues: readonly string[];
   /** Identifies the run that has opened the stack. Its steps get this ID in their approvals. */
   runId: string;
+  /**
+   * What ties an update to its preview, if the program passes values that the preview may not know.
+   */
+  boundInputs?: Readonly<Record<string, string>>;
 }
 
 const noAppsWarning: Problem = {
@@ -173,6 +178,7 @@ async function readReferencedFiles(
   if (patches) registerSecrets(findPrivateSecrets(root, patches));
   const apps = errors.collect(() => readApps(root, cluster.apps));
   const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
+  errors.collect(() => assertBundleEncrypted(root, basename(stackFile), cluster.secrets));
   errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
 
   // A check is skipped if its input failed to load.
@@ -277,6 +283,21 @@ export async function openStack(
   };
 }
 
+/** Whether two loads of a stack have read the same files and secrets. Their settings may differ. */
+export function haveSameFiles(first: OpenedStack, second: OpenedStack): boolean {
+  const contentOf = ({ bundle, secretValues, nodes, ...apps }: OpenedStack) =>
+    JSON.stringify([
+      bundle,
+      secretValues,
+      nodes.map(({ schematic, patches }) => [schematic, patches.filter((it) => !isGenerated(it))]),
+      [apps.releases, apps.namespaces, apps.manifests, apps.healthChecks],
+    ]);
+  return contentOf(first) === contentOf(second);
+}
+
+/** Whether phoebe has generated a patch from the stack file. */
+const isGenerated = (patch: Patch) => patch.forms !== undefined;
+
 /**
  * Pulumi shows and stores Helm values, and objects other than Secrets, without phoebe's filter. A
  * link or a ConfigMap generator can put the plaintext secrets file there.
@@ -358,8 +379,7 @@ function searchPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {
-  // Skip the patch that phoebe generates from the stack file: it holds no secrets.
-  const isGenerated = (patch: Patch) => patch.forms !== undefined;
+  // The generated patch holds no secrets.
   const files = new Map(
     [...patches.values()]
       .flat()

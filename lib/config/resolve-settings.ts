@@ -1,16 +1,27 @@
 /**
- * Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. All
- * others are read from the files, so that validation needs no backend.
+ * Resolves the settings that only Pulumi can read: `secure:` values, ESC environments, and what
+ * the program has recorded for `from-program`. All others are read from the files, so that validation
+ * needs no backend.
  */
 
 import { basename, join } from "node:path";
 import { type Arguments, argv } from "../clients/arguments.ts";
 import { runProgram } from "../clients/process.ts";
+import { commandLine } from "../util/command-line.ts";
 import { formatKeyPath } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
-import { projectRoot } from "../util/paths.ts";
+import { docLink, projectRoot } from "../util/paths.ts";
 import { registerSecrets } from "../util/redact.ts";
+import { abbreviate } from "../util/strings.ts";
 import { isMapping } from "../util/values.ts";
+import {
+  listMissingValues,
+  machinesRecord,
+  usesProgram,
+  valuesIn,
+  withProgramValues,
+} from "./from-program.ts";
+import { type PulumiState, recordIn } from "./pulumi-state.ts";
 import {
   readStackConfig,
   type Settings,
@@ -65,15 +76,58 @@ export function withPulumiAdvice(message: string): string {
   );
 }
 
-/** Whether a stack has settings that only Pulumi can read. */
+/**
+ * Reads a stack's state from Pulumi's backend. It decrypts nothing, and so needs no passphrase.
+ *
+ * @throws {UserError} If the backend does not have the stack, or cannot be read.
+ */
+export async function exportState(root: string, stack: string): Promise<PulumiState> {
+  const { deployment } = JSON.parse(await runPulumi(root, argv`stack export --stack ${stack}`));
+  return { stack, resources: deployment?.resources ?? [] };
+}
+
+/** Whether a stack has `secure:` values or an ESC environment. */
 export const needsPulumi = (config: StackConfig) => listUnresolved(config).length > 0;
 
 /**
  * Returns the settings that `pulumi up` would see. It runs Pulumi only if it has to.
  *
- * @throws {UserError} If Pulumi fails, as it does without a backend.
+ * @throws {UserError} If Pulumi fails, as it does without a backend, or its state lacks a value that
+ *   comes from the program.
  */
 export async function resolveSettings(
+  stack: StackRef,
+  root = projectRoot,
+): Promise<ResolvedSettings> {
+  const { settings, secrets } = await decryptSettings(stack, root);
+  if (!usesProgram(settings)) return { settings, secrets };
+
+  const withoutState =
+    `If the state is lost, replace each from-program in ${stack.file} with its value.\n` +
+    `See ${docLink("guides/extend-the-program.md#if-the-state-is-lost")}.`;
+  const state = await exportState(root, stack.name).catch((error: unknown) => {
+    if (!(error instanceof UserError)) throw error;
+    const lead = "The stack takes addresses from its program, and Pulumi's state cannot be read.";
+    throw new UserError(`${lead}\n${error.message}\n${withoutState}`);
+  });
+  const record = recordIn(state, machinesRecord);
+  const values = record && valuesIn(record);
+  const missing = listMissingValues(settings, values);
+  if (missing.length === 0) return { settings: withProgramValues(settings, values), secrets };
+  throw new UserError(
+    `Pulumi's state does not have ${abbreviate(missing)}, which the program supplies.\n` +
+      (record
+        ? `Run ${commandLine("up")} first, or undo that edit of ${stack.file} for now.`
+        : `For a new cluster, run ${commandLine("up")} first.\n${withoutState}`),
+  );
+}
+
+/**
+ * Like {@link resolveSettings}, but leaves each `from-program` as it is.
+ *
+ * @throws {UserError} If Pulumi fails, as it does without a backend.
+ */
+export async function decryptSettings(
   stack: StackRef,
   root = projectRoot,
 ): Promise<ResolvedSettings> {
@@ -101,11 +155,13 @@ export function readSettingsOffline(
   root = projectRoot,
 ): { readonly settings: Settings; readonly warning?: string } {
   const config = readStackConfig(root, file);
-  if (!needsPulumi(config)) return { settings: config.settings };
+  const unresolved = listUnresolved(config);
+  if (usesProgram(config.settings)) unresolved.push("the from-program settings");
+  if (unresolved.length === 0) return { settings: config.settings };
   return {
     settings: withoutEncrypted(config.settings),
     warning:
-      `Using defaults or placeholders for ${listUnresolved(config).join(", ")}, because this ` +
+      `Using defaults or placeholders for ${unresolved.join(", ")}, because this ` +
       "command uses no credentials. pulumi preview checks the real values.",
   };
 }
@@ -145,6 +201,7 @@ function withoutEncrypted(settings: Settings): Settings {
   const placeholders: Record<string, () => string> = {
     endpoint: () => "https://secret.invalid:6443",
     address: () => `192.0.2.${++count}`,
+    bundle: () => "secret",
     installDisk: () => 'disk.serial == "secret"',
   };
   return JSON.parse(

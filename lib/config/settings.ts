@@ -10,7 +10,7 @@ import { UserError } from "../util/errors.ts";
 import { asYamlName } from "../util/file-names.ts";
 import { adviceWithoutStack } from "../util/paths.ts";
 import { exists, listFolder, readExternalText, readOptionalText } from "../util/reader.ts";
-import { isMapping, stringsIn } from "../util/values.ts";
+import { isMapping, stringsIn, valueAt } from "../util/values.ts";
 import { parseYaml } from "../util/yaml.ts";
 import { findAmbiguous } from "../util/yaml-dialect.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
@@ -77,11 +77,13 @@ export function warnOfMissingPrefix(config: object, projectName: string): string
 /**
  * Lists the values to hide among the settings that Pulumi has decrypted, with the hosts of URLs.
  * Pulumi marks a whole list as secret if one value in it is, so those in plain text are left out.
+ * So is a secrets bundle: `openSecrets` registers its keys one by one, and few steps may have them.
  */
 export function secureValuesIn(decrypted: Settings, written: StackConfig | undefined): string[] {
   const plain = new Set(stringsIn(written?.settings));
+  const bundle = valueAt(decrypted, "secrets", "bundle");
   return stringsIn(decrypted)
-    .filter((value) => !plain.has(value))
+    .filter((value) => !plain.has(value) && value !== bundle)
     .flatMap((value) => [value, URL.parse(value)?.hostname ?? ""])
     .filter((value) => value !== "" && !plain.has(value));
 }

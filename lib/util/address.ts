@@ -45,3 +45,15 @@ export const subnetsOverlap = (a: string, b: string) =>
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || subnetContains("127.0.0.0/8", host);
 }
+
+/**
+ * Returns what stands in for the address of a node whose machine does not exist yet. No machine can
+ * have such an address, and phoebe opens no connection to it.
+ *
+ * @param index - The node's position in the stack file.
+ * @see https://www.rfc-editor.org/rfc/rfc1122#section-3.2.1.3
+ */
+export const placeholderAddress = (index: number) => `0.1.${index >> 8}.${index & 255}`;
+
+/** Whether an address is a result of {@link placeholderAddress}. */
+export const isPlaceholder = (address: string) => /^0\.1\.\d+\.\d+$/.test(address);

@@ -33,6 +33,13 @@ async function expectNoLockAndNoProcess(lab: Lab): Promise<void> {
   expect(globSync("locks/**/*.json", { cwd: join(lab.folder, "state/.pulumi") })).toEqual([]);
 }
 
+/** Hands over the plan of a cluster that needs no change, without the time that a real one takes. */
+const idleCluster = `
+  const frontEnd = (await import("${root}/lib/clients/pulumi-process.ts")).findFrontEnd();
+  const { writeShownPlan } = await import("${root}/lib/operations/front-end.ts");
+  const plan = { text: "", verdict: [], releases: [], hasReadCluster: true };
+  if (frontEnd) writeShownPlan("${root}", frontEnd, plan);`;
+
 test("phoebe up hides nothing about the user's own resources, and ends Pulumi cleanly", async () => {
   const lab = await startLab("up-resources", "10.197.0");
   vi.stubEnv("LAB_PROGRAM", lab.path("index.ts"));
@@ -41,11 +48,18 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
     lab.write(
       "index.ts",
       `import { local } from "@pulumi/command";
+      ${idleCluster}
       for (const [name, args] of Object.entries(${JSON.stringify(resources)}))
         new local.Command(name, { create: "true", ...args }, { replaceOnChanges: ["stdin"] });
       ${rest}`,
     );
   const state = () => lab.run("pulumi", "stack", "export");
+
+  await step("a program without the cluster fails", async () => {
+    lab.write("index.ts", "export const a = 1;");
+    const { exitCode, all } = await lab.spawn("phoebe", ["up", "--yes"]);
+    expect([exitCode, all]).toEqual([1, expect.stringContaining("has no TalosCluster")]);
+  });
 
   await step("without a terminal, nothing is confirmed", async () => {
     declare({ dns: {}, vm: { stdin: "a" }, old: {} });

@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { z } from "zod";
+import { machinesFormat } from "../../lib/config/from-program.ts";
 import { appliedFormat } from "../../lib/operations/team/applied.ts";
 import { finishedFormat } from "../../lib/operations/team/follows.ts";
 import { leaseFormat } from "../../lib/rollout/gates/lease.ts";
@@ -32,6 +33,7 @@ export const formats = {
   schematicResult: schematicResultFormat,
   applied: appliedFormat,
   finished: finishedFormat,
+  machines: machinesFormat,
 };
 
 /** The name of a format. */

@@ -5,7 +5,7 @@ import type { SecureContextOptions } from "node:tls";
 import type { buildConnector, Dispatcher } from "undici";
 import { UserError } from "../../util/errors.ts";
 import { hasProxy, isSocks, proxyFor, proxyHeaders } from "./proxy.ts";
-import { openConnection, openDirect } from "./sockets.ts";
+import { assertRealHost, openConnection, openDirect } from "./sockets.ts";
 
 /** How long a proxy may be silent. undici allows a server the same time. */
 const proxyTimeoutMs = 300_000;
@@ -25,6 +25,7 @@ export interface HttpRequest {
 
 /** Sends one HTTPS request, and resolves when the response headers arrive. It follows no redirect. */
 export async function sendRequest(url: URL, request: HttpRequest): Promise<IncomingMessage> {
+  assertRealHost(url);
   const { method, body, signal, tls } = request;
   const tunnel = proxyFor(url) && (await openConnection(url, { signal, tls }));
   const route = tunnel && { createConnection: () => tunnel };

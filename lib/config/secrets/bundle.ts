@@ -10,13 +10,13 @@ import { shellPath } from "../../util/command-line.ts";
 import { ConfigError, type Problem, parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { readArgument } from "../../util/files.ts";
-import { readExternalText, readText } from "../../util/reader.ts";
+import { readExternalText, readOptionalText } from "../../util/reader.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { valueAt } from "../../util/values.ts";
 import { parseDocuments, parseYaml } from "../../util/yaml.ts";
 import { replaceScalars, scalarsIn } from "../../util/yaml-scalars.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "../schema.ts";
-import { stackFiles } from "../settings.ts";
+import { readProjectSettings, stackFiles } from "../settings.ts";
 import { findBundleProblems } from "./bundle-checks.ts";
 import { runSecretsCommand, withPromptAdvice } from "./command.ts";
 import type { ReferenceResults } from "./onepassword.ts";
@@ -136,20 +136,44 @@ export function assertSecretsUnshared(
   stackFile: string,
   source: SecretsSource,
 ): void {
-  const identifiers = new Set(identifiersOf(root, source));
+  // A copied stack file has the same ciphertext. The decrypted bundle must not reach the error.
+  const written = isInConfig(source) ? readSource(root, stackFile) : source;
+  const identifiers = new Set(identifiersOf(root, written));
   for (const other of stackFiles(root).values()) {
     if (other === stackFile) continue;
     if (!identifiersOf(root, readSource(root, other)).some((id) => identifiers.has(id))) continue;
     const detail =
       `${other} has the same secrets, so the two clusters would join each other. Run talosctl ` +
       "gen secrets -o <file> for the new cluster, and specify that file here";
-    throw new ConfigError(stackFile, [{ path: "secrets", value: source, detail }]);
+    const value = isInConfig(source) ? undefined : source;
+    throw new ConfigError(stackFile, [{ path: "secrets", value, detail }]);
   }
+}
+
+const isInConfig = (source: SecretsSource) => typeof source === "object" && "bundle" in source;
+
+/**
+ * Checks that a bundle in the stack's config is not there in plain text.
+ *
+ * @throws {ConfigError} If the stack file or `Pulumi.yaml` shows it.
+ */
+export function assertBundleEncrypted(
+  root: string,
+  stackFile: string,
+  source: SecretsSource,
+): void {
+  if (!isInConfig(source)) return;
+  const written = [readSource(root, stackFile), readProjectSettings(root).secrets];
+  if (!written.some((each) => typeof valueAt(each, "bundle") === "string")) return;
+  const detail =
+    "has the cluster's keys in plain text. Do not commit it. To encrypt them, run: " +
+    "pulumi config set --secret --path phoebe:secrets.bundle < <secrets file>";
+  throw new ConfigError(stackFile, [{ path: "secrets.bundle", detail }]);
 }
 
 /** Reads `phoebe:secrets` without validation, so that an invalid setting blocks no other stack. */
 function readSource(root: string, stackFile: string): unknown {
-  const content = parseYaml(stackFile, readText(root, stackFile));
+  const content = parseYaml(stackFile, readOptionalText(root, stackFile) ?? "");
   const source = valueAt(content, "config", "phoebe:secrets");
   if (typeof source === "string") return decodeSetting("secrets", source);
   return (
@@ -180,13 +204,7 @@ export async function openSecrets(
   extraReferences: readonly Reference[],
   secretValuesFile?: string,
 ): Promise<{ bundle: Bundle; values: SecretsByReference }> {
-  const { file, text } =
-    typeof source === "string"
-      ? readSecretsFile(root, source)
-      : {
-          file: "the output of the secrets command",
-          text: runSecretsCommand(root, source.command),
-        };
+  const { file, text } = readBundleText(root, source);
   const references = [...referencesIn(file, text), ...extraReferences];
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
@@ -197,6 +215,14 @@ export async function openSecrets(
       );
   registerSecrets(extraReferences.flatMap(({ reference }) => values.get(reference) ?? []));
   return { bundle: parseBundle(file, text, values), values };
+}
+
+/** Returns the text of a bundle, and as `file`, what errors call it. */
+function readBundleText(root: string, source: SecretsSource): { file: string; text: string } {
+  if (typeof source === "string") return readSecretsFile(root, source);
+  if ("bundle" in source) return { file: "phoebe:secrets.bundle", text: source.bundle };
+  const text = runSecretsCommand(root, source.command);
+  return { file: "the output of the secrets command", text };
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The desired state from the user's files, as plain data that can be passed to a subprocess. */
+
 import { z } from "zod";
 import { defaultSeconds } from "../../config/defaults.ts";
 import { healthCheckSchema } from "../../config/health-checks.ts";
@@ -6,6 +7,7 @@ import { windowSchema } from "../../config/maintenance.ts";
 import type { RepositoryTexts } from "../../config/secrets/repository-texts.ts";
 import type { TwoFormSetting } from "../../machine-config/forms.ts";
 import { metadataIn, type NodeMetadata } from "../../machine-config/node-metadata.ts";
+import { isPlaceholder } from "../../util/address.ts";
 
 // These types are defined by schemas, because Pulumi's state stores them (lib/steps/stored.ts).
 
@@ -173,7 +175,8 @@ export const refOf = ({
 });
 
 /** For messages: `c1 (10.60.0.10)`. */
-export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostname} (${address})`;
+export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) =>
+  isPlaceholder(address) ? hostname : `${hostname} (${address})`;
 
 /** Returns a sorted copy, so that reordering the stack file does not show as a change in Pulumi. */
 export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>

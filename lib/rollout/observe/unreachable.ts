@@ -2,6 +2,7 @@
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { addressOfCidr, staticAddressesIn } from "../../machine-config/network.ts";
+import { isPlaceholder } from "../../util/address.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
@@ -31,6 +32,8 @@ export async function explainUnreachable(
   observedNode: UnreachableNode,
   kubeNode: KubernetesNode | undefined,
 ): Promise<UnreachableNode> {
+  if (isPlaceholder(node.address))
+    return { ...observedNode, reason: "its machine does not exist yet" };
   const registered = kubeNode ? internalAddressesOf(kubeNode) : [];
   // If the node's Node has the declared address, the node has not moved.
   if (registered.includes(node.address)) return observedNode;

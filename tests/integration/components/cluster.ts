@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import * as pulumi from "@pulumi/pulumi";
 import { expect } from "vitest";
+import { registerStack } from "../../../components/program/load-stack.ts";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import type { OpenedStack } from "../../../lib/config/load.ts";
@@ -139,7 +140,7 @@ export async function registerCluster(opened: OpenedStack, run: Run): Promise<vo
   registrations.clear();
   const sources = sourcesOf(declare(stack), observed);
   const planned = { ...sources, stack, apps, flux, plan: withOrder(plan(sources), order) };
-  const loaded = { ...stack, nodes: [], plan: async () => planned };
+  const loaded = registerStack({ ...stack, nodes: [] }, () => async () => planned);
   const cluster = new TalosCluster("home", { stack: loaded });
   const { talosconfig } = cluster;
   use?.(cluster);

@@ -1,10 +1,16 @@
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { createStack } from "../../../cli/next-steps.ts";
+import { print } from "../../../cli/print.ts";
 import { writeScript } from "../../../lab/shell.ts";
 import { writeProject } from "../../../lib/setup/project.ts";
 import { readText } from "../../../lib/util/reader.ts";
 import { project, stackFile } from "../../support/project.ts";
+
+vi.mock("../../../cli/print.ts", async (original) => ({
+  ...(await original<object>()),
+  print: vi.fn(),
+}));
 
 beforeEach(() => {
   for (const name of Object.keys(process.env))
@@ -49,7 +55,8 @@ test.each([
 });
 
 test("an existing project without any backend is not changed, and the user logs in", () => {
-  expect(startProject({ "Pulumi.yaml": "name: mine\n" })).toEqual({
+  const program = { "src/cluster.ts": 'import { TalosCluster } from "phoebe";' };
+  expect(startProject({ "Pulumi.yaml": "name: mine\n", ...program })).toEqual({
     projectFile: "name: mine\n",
     commands: [
       "pulumi login 'file://~?metadata=skip'",
@@ -57,6 +64,16 @@ test("an existing project without any backend is not changed, and the user logs 
       "pulumi up",
     ],
   });
+});
+
+test("the user of an existing program without the cluster is told what to add", () => {
+  const { commands } = startProject({
+    "Pulumi.yaml": "name: mine\n",
+    "index.ts": "export const a = 1;",
+    "node_modules/phoebe/index.js": "export class TalosCluster {}",
+  });
+  expect(commands[0]).toContain("add TalosCluster to your program");
+  expect(print).toHaveBeenCalledWith(expect.stringMatching(/new TalosCluster.*ES module/s));
 });
 
 test("two projects have different names, and so different states", () => {

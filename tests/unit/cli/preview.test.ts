@@ -24,3 +24,10 @@ test.each([
   await showPreview({ screen: { print } } as unknown as FrontEnd, ["Warning: mind this."]);
   expect(print.mock.lastCall?.[0].at(-1)).toBe(lastLine);
 });
+
+test("a program without a cluster is an error that says what to add", async () => {
+  const report = new EngineReport();
+  vi.mocked(followPulumi).mockResolvedValue({ outcome: "succeeded", exitCode: 0, report });
+  vi.mocked(readShownPlan).mockReturnValue(undefined);
+  await expect(showPreview({} as FrontEnd)).rejects.toThrow(/no TalosCluster.*new TalosCluster/s);
+});

@@ -131,6 +131,46 @@ test("a second cluster is refused, until the mocks are set again", async () => {
   await awaitRegistrations();
 });
 
+test("a copy of the stack is refused, and the stack itself cannot be edited", async () => {
+  const stack = await loadStack();
+  const nodes = stack.nodes.map((node) => ({ ...node, hostname: "other" }));
+  expect(() => new TalosCluster("c", { stack: { ...stack, nodes } })).toThrow("no copy of it");
+  for (const part of [stack, stack.nodes, stack.nodes[0]]) expect(Object.isFrozen(part)).toBe(true);
+});
+
+describe("with from-program", () => {
+  const endpoint = "https://203.0.113.8:6443";
+  const c1 = () => ({ resource: new Machine("test:index:Machine", "c1"), address: "203.0.113.1" });
+  beforeEach(() => {
+    const nodes = [{ ...settings.nodes[0], address: "from-program" }];
+    configure({ ...settings, nodes, endpoint: "from-program" });
+  });
+
+  test("the stack shows no placeholder", async () => {
+    const stack = await loadStack();
+    expect(() => stack.endpoint).toThrow("The endpoint is from-program");
+    expect(() => stack.nodes[0]?.address).toThrow("The address of c1 is from-program");
+    expect(JSON.stringify(stack)).not.toMatch(/endpoint|address/);
+  });
+
+  test("the cluster waits for its machines, and has the program's endpoint", async () => {
+    const args = { stack: await loadStack(), machines: { c1: c1() }, endpoint };
+    expect(await awaitOutput(new TalosCluster("home", args).kubeconfig)).toContain(endpoint);
+    await awaitRegistrations();
+    expect(waitsFor("home (component)", "c1")).toBe(true);
+  });
+
+  test.each([
+    ["c1 has address: from-program, but machines has none", () => ({ endpoint })],
+    ["the argument endpoint is missing", () => ({ machines: { c1: c1() } })],
+    ["phoebe:nodes has no such hostname", () => ({ endpoint, machines: { cl: c1() } })],
+  ])("arguments are refused if %s", async (problem, args) => {
+    const stack = await loadStack();
+    expect(() => new TalosCluster("home", { stack, ...args() })).toThrow(problem);
+    await awaitRegistrations();
+  });
+});
+
 test("a real run loads its stack once, so that the preview binds every caller", async () => {
   vi.mocked(isMocked).mockReturnValueOnce(false).mockReturnValueOnce(false);
   expect(await loadStack()).toBe(await loadStack());

@@ -1,6 +1,6 @@
 /**
  * Type-checks every TypeScript example against the package's exports. An example is a complete
- * module. If it imports `./index.ts`, it gets the first example of its page.
+ * module. If it imports `./index.ts`, it gets the guide's program that has a unit test.
  */
 import { join } from "node:path";
 import { formatDiagnostics } from "@typescript/native/sync";
@@ -8,31 +8,37 @@ import { expect, test } from "vitest";
 import { packageRoot } from "../../../lib/util/paths.ts";
 import { withProject } from "../../../scripts/compiler.ts";
 import { codeBlocks, pages } from "./pages.ts";
+import { programExample } from "./program-examples.ts";
 
 /**
  * The providers that examples use and phoebe does not. Their resources accept any argument. They
  * are not installed, because Pulumi would download their plugins for every user of a clone.
  */
 const otherProviders = `
-declare module "@muhlba91/pulumi-proxmoxve" {
-  import { CustomResource, type CustomResourceOptions } from "@pulumi/pulumi";
+declare module "@pulumi/hcloud" {
+  import { CustomResource, type CustomResourceOptions, type Output } from "@pulumi/pulumi";
   class AnyResource extends CustomResource {
     constructor(name: string, args: Record<string, unknown>, opts?: CustomResourceOptions);
   }
-  export const VmLegacy: typeof AnyResource;
-  export const download: { FileLegacy: typeof AnyResource };
+  export class Server extends AnyResource { ipv4Address: Output<string> }
+  export class LoadBalancer extends AnyResource { ipv4: Output<string> }
+  export class LoadBalancerService extends AnyResource {}
+  export class LoadBalancerTarget extends AnyResource {}
 }`;
 
 /** Returns the path of a file that exists only in the compiler's memory. */
-const pathOf = (folder: string, index: number) =>
-  join(packageRoot, "examples", folder, index === 0 ? "index.ts" : `${index}.ts`);
+const pathOf = (folder: string, name: number | "index") =>
+  join(packageRoot, "examples", folder, `${name}.ts`);
 
 const examples = pages.flatMap((page) =>
   codeBlocks
     // A quoted file is type-checked where it is.
     .filter(({ isQuote }) => !isQuote)
     .filter(({ language, location }) => language === "ts" && location.startsWith(`${page}:`))
-    .map((block, index) => ({ ...block, path: pathOf(page, index) })),
+    .map((block, index) => ({
+      ...block,
+      path: pathOf(page, block.text === programExample ? "index" : index),
+    })),
 );
 
 const mistakes = [

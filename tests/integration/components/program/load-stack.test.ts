@@ -22,6 +22,7 @@ async function failToLoad(secureKeys: string[] = [], variables = {}) {
     PATH: join(root, "bin"),
     PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
     PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(secureKeys),
+    PULUMI_NODEJS_ORGANIZATION: "organization",
     PULUMI_NODEJS_STACK: "home",
     ...variables,
   };

@@ -2,7 +2,11 @@
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { limitsFrom, readConfirmedPreviews } from "../../../../components/program/binding.ts";
+import {
+  bindProgramValues,
+  limitsFrom,
+  readConfirmedPreviews,
+} from "../../../../components/program/binding.ts";
 import type { OpenedStack } from "../../../../lib/config/load.ts";
 import { type Binding, signPlan } from "../../../../lib/operations/binding.ts";
 import { takePreviewFile } from "../../../../lib/operations/preview-file.ts";
@@ -97,5 +101,25 @@ describe.each([
 
   test.each([{ inputs: { "node c1": "other" } }, { stack: "other" }])("refuses %j", (other) => {
     expect(() => limitBy({ ...allowing, ...other })).toThrow("Nothing was changed");
+  });
+});
+
+describe("the values from the program", () => {
+  const valuesOf = (addresses: Record<string, string>) => ({
+    addresses: new Map(Object.entries(addresses)),
+  });
+  const inputs = bindProgramValues([], stack, valuesOf({ c1: "203.0.113.1" }));
+  const previews = [{ name: "the preview", binding: { stack: "home", inputs, limits } }];
+  const update = (addresses: Record<string, string>) => {
+    limitsFrom(previews, stack);
+    return bindProgramValues(previews, stack, valuesOf(addresses));
+  };
+
+  test("may be anything if the preview did not know them", () => {
+    expect(() => update({ c1: "203.0.113.1", w1: "203.0.113.2" })).not.toThrow();
+  });
+
+  test("must be those with which the preview has planned", () => {
+    expect(() => update({ c1: "203.0.113.9" })).toThrow("It affects the program's address of c1");
   });
 });

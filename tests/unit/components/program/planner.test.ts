@@ -16,6 +16,10 @@ vi.mock("../../../../components/program/binding.ts", () => ({
 }));
 vi.mock("../../../../components/program/log.ts", { spy: true });
 vi.mock("../../../../components/program/progress.ts");
+vi.mock("../../../../components/program/protection.ts");
+vi.mock("../../../../components/program/state.ts", () => ({
+  readOwnState: async () => ({ stack: "test", resources: [] }),
+}));
 vi.mock("../../../../components/program/team.ts", () => ({
   startTeamChecks: () => async (planned: PlannedStack) => planned,
 }));
@@ -25,11 +29,14 @@ vi.mock("../../../../lib/config/check-tools.ts", () => ({
 }));
 vi.mock("../../../../lib/config/load.ts", () => ({
   readStack: vi.fn(),
-  openStack: async () => ({ warnings: [], secretValues: [] }),
+  openStack: async () => ({ nodes: [], warnings: [], secretValues: [] }),
 }));
 vi.mock("../../../../lib/operations/plan-stack.ts");
 vi.mock("../../../../lib/operations/resubmit-schematics.ts", { spy: true });
 vi.mock("../../../../lib/releases/rebuild/check.ts", { spy: true });
+
+const plan = async () =>
+  (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], [])).plan({});
 
 test.each(["preview", "up --skip-preview"])(
   "a refusal stops pulumi %s before it has a plan to create steps from",
@@ -41,8 +48,6 @@ test.each(["preview", "up --skip-preview"])(
     });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 
-    const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
-
     await expect(plan()).rejects.toThrow("c1: it keeps its role");
   },
 );
@@ -52,7 +57,7 @@ test("a preview warns of a Flux that fails, and succeeds", async () => {
   const object = { kind: "GitRepository", metadata: { namespace: "a", name: "b" } };
   const flux = { readiness: [{ object, state: "failing", condition: "Ready=False" }] };
   vi.mocked(planStack).mockResolvedValue({ plan: planWith({}), flux } as unknown as PlannedStack);
-  await (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
+  await plan();
   expect(warned).toContain("Flux's GitRepository a/b is failing: Ready=False");
 });
 
@@ -66,7 +71,7 @@ async function planWithVerdict(
   const planned = { plan: planWith({ work: { isNewCluster } }), stack: { releases: [] } };
   vi.mocked(planStack).mockResolvedValue(planned as unknown as PlannedStack);
   vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings });
-  return (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
+  return plan();
 }
 
 test("a failed rebuild check stops a new cluster before it has a plan to install from", async () => {
@@ -116,7 +121,7 @@ test.each([
   await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "a", "test", isPreview);
   vi.mocked(planStack).mockResolvedValue({ plan: planWith({}) } as PlannedStack);
   vi.mocked(resubmitSchematics).mockClear();
-  await (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
+  await plan();
   expect(resubmitSchematics).toHaveBeenCalledTimes(times);
 });
 
@@ -135,6 +140,5 @@ test.each([
     stack: { maintenance: { windows: [{ start: "0 2 * * 6" }] } },
     declared: { cluster: {} },
   } as unknown as PlannedStack);
-  const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
   expect((await plan()).declared.cluster.windows).toEqual(windows);
 });
