@@ -21,12 +21,13 @@ import { manageObjects, ObjectChanges } from "./kubernetes-objects.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { reportFlux } from "./program/flux.ts";
 import { Step } from "./step.ts";
+import { keepUnevaluatedSteps } from "./unevaluated-apps.ts";
 
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs extends Pick<HelmReleaseArgs, "rollout" | "tracker"> {
   /** The declared apps, with their secrets filled in. */
   readonly stack: ChartSettings &
-    Pick<OpenedStack, "namespaces" | "manifests" | "releases" | "repository">;
+    Pick<OpenedStack, "namespaces" | "manifests" | "releases" | "unevaluated" | "repository">;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
   /** The state of Flux. Undefined if there is no Kubernetes API yet. */
@@ -75,6 +76,7 @@ export class ClusterApps extends pulumi.ComponentResource {
       this.releases.set(key, component);
       if (release.cni) this.cni = component;
     }
+    keepUnevaluatedSteps(stack, args.access, this);
     this.registerOutputs(pulumi.runtime.isDryRun() ? {} : this.#reportFluxAtEnd());
   }
 

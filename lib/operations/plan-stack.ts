@@ -19,6 +19,7 @@ import {
   observeApps,
 } from "../releases/observe.ts";
 import { planReleases } from "../releases/plan.ts";
+import { checkUnevaluated } from "../releases/unevaluated.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
 import { type FindLostMembers, lostMemberFinder } from "../rollout/gates/cni-update.ts";
@@ -108,10 +109,11 @@ export async function planStack(
       : await planChangedReleases(context, stack, nodes, { apps, flux, absentObjects });
   const ofCni =
     releases && (await checkOtherCni(client, stack, nodes, mayDryRun, lostMemberFinder(context)));
+  const refusals = [...apps.refusals, ...(await checkUnevaluated(client, stack, apps, nodes))];
   const sources = {
     ...nodes,
     runningSchematics,
-    apps: { ...apps, warnings },
+    apps: { ...apps, warnings, refusals },
     releases: ofCni && { ...releases, findings: [...releases.findings, ...ofCni] },
     editedReleases: listEdited(apps),
     editedObjects,

@@ -79,6 +79,7 @@ export async function setUpStack(): Promise<OpenedStack> {
       { ...release, namespace: "web", name: "site", cni: false, after: ["kube-system/cilium"] },
     ],
     incompleteReleases: [],
+    unevaluated: [],
     manifests: [
       {
         release: "web/site",
