@@ -10,12 +10,13 @@ import type { DrainPlan } from "../../storage/system.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
+import { matchesLabels } from "../model/selectors.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import { type Remedy, repair } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
-import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
+import { canAcceptPods, canRunOn, isSwitchedOff } from "./placement.ts";
 
 /** Selects the kind of drain before a reboot. `others` are the nodes that can take pods now. */
 function kindOfDrain(kubeNode: KubernetesNode, others: readonly KubernetesNode[]) {

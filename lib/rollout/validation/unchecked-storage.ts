@@ -23,7 +23,8 @@ const exemptDrivers = [
   /^(local|hostPath|directpv-min-io)$/,
   /^((local|zfs)\.csi\.openebs\.io|topolvm\.io)$/,
   // The data is on a file server, a hypervisor or a cloud's disks.
-  /^(nfs|(nfs|smb)\.csi\.k8s\.io|csi\.san\.synology\.com|org\.democratic-csi\..*)$/,
+  /^(nfs|(nfs|smb)\.csi\.k8s\.io|org\.democratic-csi\..*|tns\.csi\.io)$/,
+  /\b(truenas|freenas|synology|qnap|netapp)\b/,
   /^(csi\.proxmox\.sinextra\.dev|csi\.vsphere\.vmware\.com|cinder\.csi\.openstack\.org)$/,
   /^(csi\.hetzner\.cloud|e[bf]s\.csi\.aws\.com|pd\.csi\.storage\.gke\.io|\w+\.csi\.azure\.com)$/,
 ];
@@ -31,9 +32,21 @@ const exemptDrivers = [
 /** The kinds of Piraeus and Mayastor that look healthy while replicas are rebuilding. */
 const kindsWithoutReplicas = ["LinstorSatellite", "LinstorCluster", "DiskPool"];
 
-/** Whether the user has declared, in its description, that a health check is for a driver. */
-const covers = ({ kind, description = "" }: HealthCheck, driver: string) =>
-  description.includes(driver) && !kindsWithoutReplicas.includes(kind);
+/**
+ * Whether a check tests all the objects in which a driver describes its volumes. Their API group has
+ * the driver's name, as `jiva.openebs.io` has that of `jiva.csi.openebs.io`.
+ */
+function testsVolumesOf(check: HealthCheck, driver: string): boolean {
+  const withoutCsi = (name = "") => name.replace(/(?<=^|\.)csi\./, "");
+  const [group] = check.apiVersion.split("/");
+  const isForAll = !check.name && !check.labelSelector;
+  return isForAll && check.kind.endsWith("Volume") && withoutCsi(group) === withoutCsi(driver);
+}
+
+/** Whether a health check tests a driver's volumes, or its description says that it does. */
+const covers = (check: HealthCheck, driver: string) =>
+  testsVolumesOf(check, driver) ||
+  (check.description?.includes(driver) && !kindsWithoutReplicas.includes(check.kind));
 
 /** Selects the drivers that are neither exempt nor covered by one of the user's health checks. */
 export const findUncheckedDrivers = (

@@ -1,0 +1,67 @@
+/** Which volumes may have a replica on another node, and which checks cover their driver. */
+import { expect, test } from "vitest";
+import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
+import type { HealthCheck } from "../../../../lib/config/health-checks.ts";
+import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
+import { findUncheckedDrivers } from "../../../../lib/rollout/validation/unchecked-storage.ts";
+
+const driver = "disks.csi.example.com";
+const nodes = ["a", "b"].map((name, index) => ({
+  metadata: { name, labels: { "example.com/node": name, room: "attic" } },
+  spec: {},
+  status: { addresses: [{ type: "InternalIP", address: `192.0.2.${index + 1}` }] },
+}));
+const services = [
+  { metadata: { namespace: "disks", name: "export" }, spec: { clusterIPs: ["10.96.0.9"] } },
+];
+
+async function isUnchecked(spec: object, checks: HealthCheck[] = []): Promise<boolean> {
+  const lists = { nodes, services, persistentvolumes: [{ spec: { csi: { driver }, ...spec } }] };
+  const get = async (path: string) => ({
+    items: Object.entries(lists).find(([plural]) => path.includes(plural))?.[1] ?? [],
+  });
+  const drivers = await listDrivers({ get } as unknown as KubernetesClient);
+  return findUncheckedDrivers(drivers, checks).length > 0;
+}
+
+const term = (key: string, ...values: string[]) => ({
+  matchExpressions: [{ key, operator: "In", values }],
+});
+const on = (...nodeSelectorTerms: object[]) => ({
+  nodeAffinity: { required: { nodeSelectorTerms } },
+});
+const onNode = (...names: string[]) => term("example.com/node", ...names);
+const withAttributes = (volumeAttributes: object) => ({ csi: { driver, volumeAttributes } });
+const sharedBy = (server: string) => withAttributes({ server, share: "/volume" });
+
+test.each<[string, object]>([
+  ["one node", on(onNode("a"))],
+  ["a removed node", on(onNode("gone"))],
+  ["a NAS", sharedBy("nas.example.com")],
+  ["a TrueNAS", { csi: { driver: "tns.csi.io" } }],
+  ["a QNAP", { csi: { driver: "csi.trident.qnap.io" } }],
+  ["democratic-csi", withAttributes({ provisioner_driver: "a", node_attach_driver: "iscsi" })],
+])("a volume on %s needs no check", async (_, spec) => expect(await isUnchecked(spec)).toBe(false));
+
+test.each<[string, object]>([
+  ["any node", {}],
+  ["two nodes", on(onNode("a"), onNode("b"))],
+  ["two nodes, of which one is absent", on(onNode("a", "gone"))],
+  ["a zone with two nodes", on(term("room", "attic"))],
+  ["a zone whose nodes are absent", on(term("room", "cellar"))],
+  ["a node's share", sharedBy("192.0.2.2")],
+  ["a Service's address", sharedBy("10.96.0.9")],
+  ["a Service's name", sharedBy("export.disks.svc.cluster.local")],
+])("a volume on %s needs a check", async (_, spec) => expect(await isUnchecked(spec)).toBe(true));
+
+test.each<[Partial<HealthCheck>, boolean]>([
+  [{}, true],
+  [{ apiVersion: `${driver}/v1` }, true],
+  [{ apiVersion: "other.example.com/v1" }, false],
+  [{ kind: "DiskNode" }, false],
+  [{ name: "one" }, false],
+  [{ labelSelector: { matchLabels: { a: "b" } } }, false],
+])("a check of the driver's volumes with %j covers it: %s", async (fields, covers) => {
+  const check = { apiVersion: "disks.example.com/v1", kind: "DiskVolume", expr: "true", ...fields };
+  expect(await isUnchecked({}, [check])).toBe(!covers);
+});
