@@ -1,28 +1,56 @@
 /** Waits for the user's health checks. */
 
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
-import { retryUnlessMet, unmet } from "../model/conditions.ts";
+import { type Condition, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import { orUnknown, type WaitOptions, waitFor } from "../model/wait.ts";
-import { findNewlyFailingChecks, readHealthChecks } from "../observe/health-checks.ts";
+import {
+  awaitsRunningWork,
+  findNewlyFailingChecks,
+  readHealthChecks,
+} from "../observe/health-checks.ts";
 import { anyApiServer, listNodes, tryApi } from "../observe/kubernetes.ts";
+import { TimeoutError } from "../stop/error.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import { uncordonRemedies } from "./storage.ts";
 
+/** How long running work may go on after the checks' timeout, before it counts as stuck. */
+const runningWorkSeconds = 2 * 3600;
+
 /**
- * Waits until all of `phoebe:healthChecks` pass together.
+ * Waits until all of `phoebe:healthChecks` pass together. If only running work, such as a backup,
+ * outlasts their timeout, it may finish, because a stop would leave the rollout half done.
  *
  * @throws {TimeoutError} Names the checks and the objects that fail.
  */
 export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
-  await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
-    timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
-    code: "health-check-fails",
-    nodes: [node],
-    ...adviceOnCordons(context),
+  let failing: Condition[] = [];
+  const readFailing = async () => {
+    failing = []; // A read that fails shows no running work.
+    failing = unmet(await read(context));
+    return failing;
+  };
+  const options = { code: "health-check-fails", nodes: [node] } as const;
+  const awaitAll = () =>
+    waitFor(context, "your health checks", async () => retryUnlessMet(await readFailing()), {
+      ...options,
+      timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
+      ...adviceOnCordons(context),
+    });
+  try {
+    return await awaitAll();
+  } catch (error) {
+    const awaitsOnlyWork = failing.length > 0 && failing.every(awaitsRunningWork);
+    if (!(error instanceof TimeoutError && awaitsOnlyWork)) throw error;
+  }
+  const awaitWork = async () => retryUnlessMet((await readFailing()).filter(awaitsRunningWork));
+  await waitFor(context, "the running work that your health checks name", awaitWork, {
+    ...options,
+    timeoutSeconds: runningWorkSeconds,
   });
+  await awaitAll();
 }
 
 /**
@@ -42,7 +70,7 @@ function adviceOnCordons(context: ReadContext): Pick<WaitOptions, "explain" | "r
 
 /**
  * Waits until the health checks that passed before a rollout pass again. They get their timeout,
- * because a check such as "no backup is running" also fails in a healthy cluster.
+ * because what they test, such as a replica, may still be catching up.
  *
  * @param passed - The digests of those checks.
  * @throws {TimeoutError} Names the checks and the objects that fail.

@@ -1,6 +1,7 @@
 /**
  * Evaluates `phoebe:healthChecks`. A drain waits until these checks pass, and the end of a rollout
- * waits for those that passed at its start. A failing check is no regression, and so no halt.
+ * waits for those that passed at its start, but not for running work such as a backup. A failing
+ * check is no regression, and so no halt.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -9,6 +10,7 @@ import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { oneLine } from "../../util/lines.ts";
 import { abbreviate } from "../../util/strings.ts";
+import { failsOnlyWhileRunning } from "../health/running-work.ts";
 import { digestOf } from "../health/workloads.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import { attempt } from "../model/wait.ts";
@@ -48,18 +50,27 @@ export function readHealthChecks(
 const idOf = ({ apiVersion, kind, namespace, name, labelSelector, expr }: HealthCheck) =>
   digestOf([apiVersion, kind, namespace, name, labelSelector, expr]);
 
-/** Returns the digests of the checks that pass. Undefined if the user has no checks. */
+/** Whether a check's condition is False only because some work, such as a backup, is running. */
+export const awaitsRunningWork = ({ reason }: Condition) => reason === "WorkRunning";
+
+const showsHealth = (each: Condition | undefined) =>
+  each !== undefined && (each.status === "True" || awaitsRunningWork(each));
+
+/**
+ * Returns the digests of the checks that pass, or only await running work. Undefined if the user has
+ * no checks.
+ */
 export async function listPassingChecks(
   api: KubernetesClient,
   checks: readonly HealthCheck[] = [],
 ): Promise<string[] | undefined> {
   if (checks.length === 0) return undefined;
   const conditions = await readHealthChecks(api, checks);
-  return checks.filter((_, index) => conditions[index]?.status === "True").map(idOf);
+  return checks.filter((_, index) => showsHealth(conditions[index])).map(idOf);
 }
 
 /**
- * Returns the conditions of the checks that no longer pass.
+ * Returns the conditions of the checks that no longer pass, unless they only await running work.
  *
  * @param passed - An earlier result of `listPassingChecks`.
  */
@@ -70,7 +81,7 @@ export async function findNewlyFailingChecks(
 ): Promise<Condition[]> {
   const hasPassed = checks.map((check) => passed.includes(idOf(check)));
   const conditions = await readHealthChecks(api, checks);
-  return conditions.filter(({ status }, index) => hasPassed[index] && status !== "True");
+  return conditions.filter((each, index) => hasPassed[index] && !showsHealth(each));
 }
 
 /**
@@ -125,23 +136,37 @@ function judge(
   if (labelSelector && objects.length === 0)
     return { reason: "NoMatch", message: "no object matches its labelSelector" };
 
-  const unhealthy: string[] = [];
+  const unhealthy: CheckedObject[] = [];
   const errors: string[] = [];
   for (const object of objects) {
-    // The name of a Role, for example, can contain a line break.
-    const name = oneLine(
-      [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/"),
-    );
     try {
-      if (!isHealthy({ object, status: object.status ?? {} })) unhealthy.push(name);
+      if (!isHealthy({ object, status: object.status ?? {} })) unhealthy.push(object);
     } catch (error) {
       if (!(error instanceof CelError)) throw error;
-      errors.push(`${name} (${error.message})`);
+      errors.push(`${nameOf(object)} (${error.message})`);
     }
   }
+  const isRunning = (object: CheckedObject) =>
+    failsOnlyWhileRunning(object.status, passesWith(isHealthy, object));
+  const reason =
+    errors.length === 0 && unhealthy.every(isRunning) ? "WorkRunning" : "ExpressionFalse";
   if (unhealthy.length > 0)
-    return { reason: "ExpressionFalse", message: `false for ${abbreviate(unhealthy)}` };
+    return { reason, message: `false for ${abbreviate(unhealthy.map(nameOf))}` };
   if (errors.length === 0) return undefined;
   const message = `cannot be evaluated for ${abbreviate(errors)}`;
   return { status: "Unknown", reason: "ExpressionFailed", message };
 }
+
+/** The name of a Role, for example, can contain a line break. */
+const nameOf = ({ metadata }: CheckedObject) =>
+  oneLine([metadata.namespace, metadata.name].filter(Boolean).join("/"));
+
+/** Returns a test for whether an object would pass a check if it had another status. */
+const passesWith = (isHealthy: Predicate, object: CheckedObject) => (status: object) => {
+  try {
+    return isHealthy({ object: { ...object, status }, status });
+  } catch (error) {
+    if (!(error instanceof CelError)) throw error;
+    return false;
+  }
+};

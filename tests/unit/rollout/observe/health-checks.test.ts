@@ -48,6 +48,29 @@ test.each<[string, string, object[]]>([
   expect(await evaluate({ expr }, objects)).toMatchObject({ status });
 });
 
+const synchronizing = { conditions: [{ type: "Synchronizing", status: "True" }] };
+const isIdle = "status.conditions.all(c, c.type != 'Synchronizing' || c.status == 'False')";
+
+test.each<[string, string, object[]]>([
+  ["WorkRunning", "status.phase != 'Running'", [{ phase: "Done" }, { phase: "Running" }]],
+  ["WorkRunning", "object.status.phase == 'completed'", [{ phase: "started" }]],
+  ["WorkRunning", "status.state in ['Completed', 'Failed']", [{ state: "New" }]],
+  ["WorkRunning", isIdle, [synchronizing]],
+  ["WorkRunning", "!has(status.active)", [{ active: 1 }]],
+  ["WorkRunning", "status.readyToUse", [{ readyToUse: false }]],
+  ["ExpressionFalse", "status.readyToUse", [{ readyToUse: false, error: { message: "full" } }]],
+  ["ExpressionFalse", "status.phase == 'Completed'", [{ phase: "Running" }, { phase: "Failed" }]],
+  ["ExpressionFalse", "status.phase != 'Running'", [{ phase: "Running" }, {}]],
+  ["ExpressionFalse", "status.phase != 'Degraded'", [{ phase: "Degraded" }]],
+  ["ExpressionFalse", "status.phase != 'Pending'", [{ phase: "Pending" }]],
+  ["ExpressionFalse", "status.phase == 'Bound'", [{ phase: "Pending" }]],
+  ["ExpressionFalse", "status.ready", [{ phase: "Running", ready: false }]],
+  ["ExpressionFalse", `${isIdle} && status.last == 'ok'`, [{ ...synchronizing, last: "failed" }]],
+])("a check has the reason %s for %s and %j", async (reason, expr, statuses) => {
+  const objects = statuses.map((status) => ({ status }));
+  expect(await evaluate({ expr }, objects)).toMatchObject({ status: "False", reason });
+});
+
 test.each<[string, Partial<HealthCheck>, string]>([
   ["Unknown", { kind: "Missing" }, "the cluster has no Missing in apps/v1"],
   ["Unknown", { name: "a", namespace: "ns" }, "a does not exist"],
