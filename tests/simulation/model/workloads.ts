@@ -287,6 +287,17 @@ export class Workloads {
     return room;
   }
 
+  /** The pods that only take up room, as the API lists them. They belong to no workload. */
+  get otherPodObjects(): Json[] {
+    return this.#cluster.machines.flatMap(({ hostname, otherPods }) =>
+      Array.from({ length: otherPods }, (_, index) => ({
+        metadata: { name: `other-${hostname}-${index}`, namespace: "default" },
+        spec: { nodeName: hostname, containers: [] },
+        status: { phase: "Running", conditions: [{ type: "Ready", status: "True" }] },
+      })),
+    );
+  }
+
   /** Gives a machine so many other pods that only this many more fit. */
   fill(machine: Machine, room = 0): void {
     this.reconcile();

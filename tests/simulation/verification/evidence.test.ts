@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
-import { converge, expectFailed, smallCluster } from "../support/helpers.ts";
+import { afterPlanning, converge, expectFailed, smallCluster } from "../support/helpers.ts";
 import { addReleases, declareChart, undoCharts } from "../support/releases.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 import { lastingNamesOf, oneRunNamesOf } from "../support/stops.ts";
@@ -83,9 +83,10 @@ test("an edit that restarts nothing needs no test", async () => {
 });
 
 describe("a full node", () => {
+  // The plan would start with another node, so these nodes fill up later.
   test("passes its change on to one node that can test it", async () => {
     const sim = await cluster();
-    fill(sim, "c1");
+    afterPlanning(sim, () => fill(sim, "c1"));
     sim.stack.patch("wrongClusterDns");
     expectFailed(await sim.up(), ["rolled-back", { nodes: ["w1"] }]);
     expect(hostnamesWith(sim, "clusterDNS")).toEqual(["c1"]);
@@ -93,7 +94,7 @@ describe("a full node", () => {
 
   test("does not pass it on to another full node", async () => {
     const sim = await cluster();
-    fill(sim, "c1", "w1");
+    afterPlanning(sim, () => fill(sim, "c1", "w1"));
     sim.stack.patch("wrongClusterDns");
     expectFailed(await sim.up(), ["untested", { permanentOverride: "untested/no-room" }]);
     expect(hostnamesWith(sim, "clusterDNS")).toEqual(["c1"]);

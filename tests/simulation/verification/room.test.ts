@@ -48,6 +48,21 @@ describe("a harmless change takes one run", () => {
     expect(warningsOf(await converge(sim))).toEqual([untested("w1")]);
   });
 
+  test.each([
+    [["c1", "c2"], ["c3", "c1", "c2"], { controlPlane: 3, workers: 0 }],
+    [["w1", "w2"], ["w3", "w1", "w2"], { workers: 3 }],
+  ])("if %j are full, by taking the order %j", async (full, order, setup) => {
+    const sim = await smallCluster(setup);
+    for (const hostname of full) fill(sim, hostname);
+    sim.stack.patch(
+      { machine: { kubelet: { extraConfig: { imageGCHighThresholdPercent: 80 } } } },
+      ...order,
+    );
+    const { plan, changes } = await converge(sim);
+    expect(plan?.work.actions.map(({ hostname }) => hostname)).toEqual(order);
+    expect(changes[0]).toContain(order[0]);
+  });
+
   test("if the only other node is full", async () => {
     const sim = await smallCluster();
     fill(sim, "w1");
