@@ -161,7 +161,9 @@ export function writeClientConfig(
 
 /** Returns undefined for an empty file. */
 function readConfig(kind: ClientConfigKind, { schema }: Format<unknown>, file: string): unknown {
-  const content = parseYaml(file, readArgument(file), { secret: true, kubernetes: true });
+  // A talosconfig has only strings.
+  const dialect = kind === "kubeconfig" ? { kubernetes: true } : { asText: true };
+  const content = parseYaml(file, readArgument(file), { secret: true, ...dialect });
   if (content === undefined || schema.safeParse(content).success) return content;
   throw new UserError(`${file} is not a ${kind}. Move it, or specify another file with --out.`);
 }

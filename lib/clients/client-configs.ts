@@ -15,7 +15,7 @@ import { findPostQuantumProblem } from "./talos/ca.ts";
 
 function readConfig(file: string, option: string): unknown {
   if (!existsSync(file)) throw new UserError(`${file} does not exist. Add ${option} <file>`);
-  return parseYaml(file, readArgument(file), { secret: true });
+  return parseYaml(file, readArgument(file), { secret: true, asText: true });
 }
 
 /**

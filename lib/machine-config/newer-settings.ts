@@ -24,3 +24,21 @@ export function findNewerSettings(config: string, talosVersion: string): string[
   );
   return [...new Set(found)];
 }
+
+/** The first version of Talos that has deprecated keys in favor of documents. */
+const firstWithSuccessors = "v1.14";
+
+/**
+ * Whether a warning of talosctl advises a document that a version of Talos lacks. talosctl may be
+ * newer than the node, and does not know the node's version.
+ */
+export function advisesNewerDocument(warning: string, talosVersion: string): boolean {
+  const [, advice] = /\bdeprecated\b.*?\buse (.*\bdocuments?\b.*)/.exec(warning) ?? [];
+  if (!advice) return false;
+  const kinds = advice.match(/\b[A-Z]\w+Config\b/g) ?? [];
+  const versions = [
+    firstWithSuccessors,
+    ...kinds.flatMap((kind) => factAbout([kind], "since") ?? []),
+  ];
+  return versions.some((since) => minorOf(since) > minorOf(talosVersion));
+}

@@ -1,5 +1,5 @@
 /** Parses the user's YAML files, with errors that name the line. */
-import { type Document, LineCounter, type Node, parseAllDocuments, type Tags } from "yaml";
+import { type Document, LineCounter, type Node, parseAllDocuments, type SchemaOptions } from "yaml";
 import { ConfigError } from "./config-error.ts";
 import { inputLimits, type YamlLimit } from "./input-limits.ts";
 import { ambiguousTag, kubernetesTags } from "./yaml-dialect.ts";
@@ -17,6 +17,8 @@ interface ParseOptions {
   readonly secret?: boolean;
   /** Parses the dialect of Kubernetes and Helm instead of YAML 1.2. */
   readonly kubernetes?: boolean;
+  /** Reads each value but null as it is written, as Go does for a string field: `1.30`, `on`. */
+  readonly asText?: boolean;
   /**
    * Refuses invisible characters that look like layout, even if the YAML stays valid. It is off by
    * default for Kubernetes, because what Flux applies or kustomize writes has to be read as it is.
@@ -51,18 +53,16 @@ export function parseYaml(file: string, text: string, options: ParseOptions = {}
 export function parseDocuments(
   file: string,
   text: string,
-  { secret, kubernetes, refusesInvisible = !kubernetes, marksAmbiguous, limit }: ParseOptions = {},
+  options: ParseOptions = {},
 ): { line: number; content: unknown }[] {
+  const { secret, kubernetes, refusesInvisible = !kubernetes, limit } = options;
   assertParsable(file, text, limit ?? (kubernetes ? inputLimits.manifest : inputLimits.yaml));
   const lines = new LineCounter();
-  const customTags = (tags: Tags) => (marksAmbiguous ? [ambiguousTag, ...tags] : tags);
   const documents = parseStream(file, text, {
     lineCounter: lines,
     prettyErrors: false,
     logLevel: "silent",
-    ...(kubernetes
-      ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
-      : { merge: true, customTags }),
+    ...dialectOf(options),
   });
   const budget = { size: inputLimits.aliasedSize, aliases: inputLimits.aliases };
   const assertNone = (problems: readonly SyntaxProblem[]) => {
@@ -89,6 +89,16 @@ export function parseDocuments(
       throw refuse("merges (<<) something that is not a mapping, or has a malformed !! value");
     }
   });
+}
+
+function dialectOf({ kubernetes, asText, marksAmbiguous }: ParseOptions): SchemaOptions {
+  if (kubernetes)
+    return { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false };
+  if (asText) return { schema: "failsafe", customTags: ["null"], merge: true };
+  return {
+    merge: true,
+    customTags: marksAmbiguous ? (tags) => [ambiguousTag, ...tags] : undefined,
+  };
 }
 
 /** Go's parsers refuse these too, apart from U+0085, which only they take for a line break. */

@@ -16,6 +16,7 @@ import {
   generatedPaths,
   settingsInNonDefaultForm,
 } from "../../machine-config/forms.ts";
+import { advisesNewerDocument } from "../../machine-config/newer-settings.ts";
 import { endpointIn, rawDocumentsIn } from "../../machine-config/parse.ts";
 import { type Documents, valueAtPath } from "../../machine-config/read.ts";
 import type { Form } from "../../machine-config/settings/row.ts";
@@ -30,6 +31,7 @@ import { sha256 } from "../../util/strings.ts";
 import { minorOf } from "../../util/versions.ts";
 import { replaceScalars, scalarsIn } from "../../util/yaml-scalars.ts";
 import { checkTools } from "../check-tools.ts";
+import { talosVersionOf } from "../node-versions.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { type Bundle, bundleValues } from "../secrets/bundle.ts";
 import {
@@ -92,7 +94,10 @@ export async function renderNodes(
     const { config, warnings } = await renderCached(options, [...defaultsPatches, ...nodePatches]);
     const generated = [...defaultsPatches, ...nodePatches.filter(({ forms }) => forms)];
     const own = warnings.length > 0 ? await warningsWithOnly(options, generated) : [];
-    const ofUser = warnings.filter((warning) => !own.includes(warning));
+    const ofUser = warnings.filter(
+      (warning) =>
+        !own.includes(warning) && !advisesNewerDocument(warning, talosVersionOf(cluster, node)),
+    );
     return { hostname: node.hostname, config, warnings: ofUser };
   };
 

@@ -89,11 +89,20 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
   for (const [component, setting] of Object.entries(imageSettings)) {
     if (role === "worker" && component !== "kubelet") continue;
     if (component === "kube-proxy" && !deploysKubeProxy(documents)) continue;
-    const image = String(readSetting(documents, setting) ?? "Talos's default image");
-    if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
+    const image = String(readSetting(documents, setting) ?? "");
+    if (!image) yield describeDefaultImage(component);
+    else if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
       yield `a patch pins ${component} to ${image}. Remove the image from the patch before you ` +
         "upgrade Kubernetes";
   }
+}
+
+/** Deleting a component's settings does not switch it off, even if they are a whole document. */
+function describeDefaultImage(component: string): string {
+  return (
+    `its config has no image for ${component}, so Talos runs it with a default image, whatever ` +
+    "kubernetesVersion says. Remove the deletion from the patch before you upgrade Kubernetes"
+  );
 }
 
 /** Warns about files to be committed that hold a secret which could not be extracted. */

@@ -1,4 +1,4 @@
-/** Reads the plain values of a `talconfig.yaml`. It evaluates no variable and no template. */
+/** Reads the plain values of a `talconfig.yaml` or `topf.yaml`. It evaluates no variable or template. */
 import { isIP } from "node:net";
 import { basename, dirname, join } from "node:path";
 import { stringify } from "yaml";
@@ -69,25 +69,31 @@ export function freeTextsIn(file: string, value: unknown, key = ""): string[] {
 }
 
 /**
- * Reads the `talconfig.yaml` among the old files. An unreadable file contributes no values.
+ * Reads the `talconfig.yaml` among the old files, and the addresses in the `topf.yaml`. An unreadable
+ * file contributes no values.
  *
  * @param files - The texts of the repository's files, by their path from the project.
- * @param warn - Called with the reason if a `talconfig.yaml` cannot be read.
+ * @param warn - Called with the reason if such a file cannot be read.
  */
 export function readTalconfig(
   oldFiles: readonly string[],
   files: ReadonlyMap<string, string>,
   warn: (text: string) => void = () => {},
 ): Talconfig {
-  const path = oldFiles.find((each) => basename(each).startsWith("talconfig.")) ?? "";
-  const parsed = attempt(() => {
-    const text = files.get(path);
-    if (path && text === undefined) throw new UserError(`${path} is ignored, encrypted or hidden.`);
-    return parseYaml(path, withoutExpressions(text ?? ""), { secret: true });
-  });
-  if (parsed instanceof UserError)
-    warn(`The addresses, schematics and patches in ${path} are not used.\n${parsed.message}`);
-  const content = parsed instanceof UserError ? {} : parsed;
+  const read = (prefix: string, used: string, asText: boolean) => {
+    const path = oldFiles.find((each) => basename(each).startsWith(prefix)) ?? "";
+    const parsed = attempt(() => {
+      const text = files.get(path);
+      if (path && text === undefined)
+        throw new UserError(`${path} is ignored, encrypted or hidden.`);
+      return parseYaml(path, withoutExpressions(text ?? ""), { secret: true, asText });
+    });
+    if (!(parsed instanceof UserError)) return { path, content: parsed };
+    warn(`The ${used} in ${path} are not used.\n${parsed.message}`);
+    return { path, content: {} };
+  };
+  const { path, content } = read("talconfig.", "addresses, schematics and patches", false);
+  const ofTopf = listAt(read("topf.", "addresses", true).content, "nodes");
   const nodes = listAt(content, "nodes");
   const hostnameOf = (node: unknown) => shortName(String(valueAt(node, "hostname")));
   const sections = [
@@ -102,11 +108,10 @@ export function readTalconfig(
     return { source, text: files.get(source) ?? "" };
   };
   return {
-    addresses: new Map(
-      nodes
-        .map((node) => [hostnameOf(node), String(valueAt(node, "ipAddress"))] as const)
-        .filter(([, address]) => isIP(address)),
-    ),
+    addresses: new Map([
+      ...addressesOf(nodes, "hostname", ["ipAddress"]),
+      ...addressesOf(ofTopf, "host", ["ip", "endpoint"]),
+    ]),
     schematics: sections
       .map(({ section }) => valueAt(section, "schematic"))
       .filter(isMapping)
@@ -116,3 +121,10 @@ export function readTalconfig(
     ),
   };
 }
+
+/** Pairs each node's hostname with the first of these keys' values that is an IP address. */
+const addressesOf = (nodes: readonly unknown[], hostKey: string, keys: readonly string[]) =>
+  nodes.flatMap((node) => {
+    const address = keys.map((key) => String(valueAt(node, key)).trim()).find(isIP);
+    return address ? [[shortName(String(valueAt(node, hostKey))), address] as const] : [];
+  });

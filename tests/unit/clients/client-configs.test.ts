@@ -38,3 +38,9 @@ test.each([
 ])("the file %j is refused with its cause", (config, readFile, message) => {
   expect(() => readFile(join(project({ config }), "config"))).toThrow(message);
 });
+
+test.each(["on", "1.30", "010", "true"])("a talosconfig's context may be called %s", (name) => {
+  const entry = (key: string) => `{ ca: ${btoa(ca)}, crt: crt, key: ${key} }`;
+  const config = `context: ${name}\ncontexts: { "1.3": ${entry("other")}, "${name}": ${entry("own")} }`;
+  expect(readTalosconfigFile(join(project({ config }), "config")).key).toBe("own");
+});

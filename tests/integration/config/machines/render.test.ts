@@ -347,6 +347,15 @@ describe("a warning of talosctl", () => {
     expect((await read(patch)).warnings).toEqual([warning]);
   });
 
+  test.each([
+    ["v1.13.9", 0],
+    ["v1.14.1", 1],
+  ])("that advises a document of Talos 1.14 is shown for %s: %i", async (talosVersion, count) => {
+    const files = "machine: { files: [{ op: create, path: /var/a, content: a }] }";
+    const older = { ...cluster, talosVersion, talosContract: "v1.13" };
+    expect((await renderNodes(older, patches(files))).warnings).toHaveLength(count);
+  });
+
   test("about what phoebe generates is not shown", async () => {
     const generated = new Map([["c1", [{ file: "the stack file", text, forms: {} }]]]);
     expect((await renderNodes(cluster, generated)).warnings).toEqual([]);

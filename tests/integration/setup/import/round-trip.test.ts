@@ -191,6 +191,18 @@ test("pinned images and plaintext secrets are reported", async () => {
   ]);
 });
 
+test("a config without an image for kube-proxy is not said to pin one", async () => {
+  const cluster = await talhelperFixture("flannel");
+  const configs = cluster.configs.map((config) => ({
+    ...config,
+    text: config.text.replace(/image: \S+\/kube-proxy:\S+/, "mode: nftables"),
+  }));
+  const { notes } = await importFixture({ ...cluster, configs });
+  expect(notes.filter((note) => note.includes("kube-proxy"))).toEqual([
+    expect.stringContaining("has no image for kube-proxy"),
+  ]);
+});
+
 test("a cluster whose CNI Talos deploys gets a stack without apps", async () => {
   const { root } = await importFixture(await talhelperFixture("flannel"));
   expect(readFileSync(join(root, "Pulumi.home.yaml"), "utf8")).toContain("\n  phoebe:apps: []\n");

@@ -96,3 +96,10 @@ describe("with two files in KUBECONFIG", () => {
     expect(mergeBefore(second)).not.toThrow();
   });
 });
+
+test.each(["on", "1.30"])("merging keeps a talosconfig's context called %s", (name) => {
+  const { fileWith, write } = helpersFor("talosconfig");
+  const file = fileWith(`context: ${name}\ncontexts:\n  ${name}: { endpoints: [192.0.2.1] }\n`);
+  write(file, { merge: true });
+  expect(Object.keys(parse(read(file), { version: "1.1" }).contexts)).toEqual([name, "home"]);
+});

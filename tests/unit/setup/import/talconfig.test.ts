@@ -22,3 +22,13 @@ worker: { patches: ["machine: {}"] }`);
 test("a template that is not YAML says nothing", () => {
   expect(read("nodes: [")).toEqual({ addresses: new Map(), schematics: [], patches: [] });
 });
+
+test("takes the addresses from a topf.yaml", () => {
+  const text = `
+nodes:
+  - { host: C1.example.org, ip: 192.0.2.1, endpoint: 198.51.100.1 }
+  - { host: 02, endpoint: 192.0.2.2 }
+  - { host: c3, endpoint: c3.example.org }`;
+  const { addresses } = readTalconfig(["topf.yaml"], new Map([["topf.yaml", text]]));
+  expect(Object.fromEntries(addresses)).toEqual({ c1: "192.0.2.1", "02": "192.0.2.2" });
+});
