@@ -6,6 +6,7 @@ import { archiveNameOf } from "../../lib/config/apps/charts.ts";
 import { readPlainYaml } from "../../lib/config/apps/files.ts";
 import { readApps } from "../../lib/config/apps/read.ts";
 import { type Apps, identityOf, type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
+import { unevaluatedReleasesIn } from "../../lib/config/apps/unevaluated.ts";
 import { parseCluster } from "../../lib/config/cluster.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-settings.ts";
@@ -39,7 +40,10 @@ export function compareReleases(
     const manifests: ManifestDiff[] = [];
     for (const ref of namedOrAllStacks(undefined)) {
       const [before, after] = [readAppsOf(root, ref), readAppsOf(projectRoot, ref)];
-      diffs.push(...(await compareStack(ref, base, releasesIn(before), releasesIn(after))));
+      // A release that cannot be evaluated in one commit is neither new nor removed.
+      const unknown = [before, after].flatMap((apps) => (apps ? unevaluatedReleasesIn(apps) : []));
+      const comparable = (apps: Apps | undefined) => releasesIn(apps, unknown.map(releaseKeyOf));
+      diffs.push(...(await compareStack(ref, base, comparable(before), comparable(after))));
       const objects = compareObjects(manifestsIn(before), manifestsIn(after), "default").map(
         ({ type, object }) => ({ type, name: describeObject(object, "default") }),
       );
@@ -112,8 +116,12 @@ function readAppsOf(root: string, ref: StackRef): Apps | undefined {
   return folders ? readApps(root, folders) : undefined;
 }
 
-const releasesIn = (apps: Apps | undefined): Map<string, Release> =>
-  new Map(apps?.releases.map((release) => [releaseKeyOf(release), release]));
+const releasesIn = (apps: Apps | undefined, except: readonly string[]): Map<string, Release> =>
+  new Map(
+    apps?.releases
+      .map((release) => [releaseKeyOf(release), release] as const)
+      .filter(([key]) => !except.includes(key)),
+  );
 
 /** Lists the objects of the plain manifests, except those that are read from Flux's files. */
 const manifestsIn = (apps: Apps | undefined) =>

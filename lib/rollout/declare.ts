@@ -2,6 +2,7 @@
 
 import { hash } from "node:crypto";
 import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts";
+import { unevaluatedReleasesIn } from "../config/apps/unevaluated.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { isoUrl } from "../config/machines/boot-images.ts";
 import { findBootError } from "../config/machines/generate.ts";
@@ -54,6 +55,8 @@ export const hasTalosCni = (node: NodeSpec) =>
 /** Extracts what the rollout needs from a stack. */
 export function declare(stack: OpenedStack): Declared {
   const nodes = stack.nodes.map((node) => specOf(stack, node));
+  const unevaluated = unevaluatedReleasesIn(stack);
+  const allReleases = [...stack.releases, ...unevaluated];
   const patchesOf = (hostname: string) =>
     stack.nodes.find((node) => node.hostname === hostname)?.patches ?? [];
 
@@ -73,15 +76,21 @@ export function declare(stack: OpenedStack): Declared {
     // Releases need a pod network, so a stack that installs any must get a CNI from somewhere. A
     // `crds` release installs only its CRDs, and runs no pods.
     expectsCni:
-      stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
+      allReleases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
     apps: [
-      ...stack.releases.map((release) => `release ${releaseKeyOf(release)}`),
+      ...allReleases.map((release) => `release ${releaseKeyOf(release)}`),
       ...stack.manifests
         .filter(({ createOnly }) => !createOnly)
         .flatMap((folder) => folder.objects.map(identityOf)),
     ].sort(),
     releases: declareReleases(stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")),
-    localApiClients: stack.releases.flatMap(asLocalApiClient),
+    localApiClients: [
+      ...stack.releases.flatMap(asLocalApiClient),
+      // A CNI whose values are unknown may use any port.
+      ...unevaluated.flatMap((each) =>
+        each.cni ? { release: releaseKeyOf(each), port: Number.NaN } : [],
+      ),
+    ],
     cilium: ciliumIn(stack.releases),
   };
 }

@@ -11,6 +11,7 @@ import {
   type Manifests,
   type Release,
   releaseKeyOf,
+  type Unevaluated,
 } from "./types.ts";
 
 /** What the readers of all app folders share. */
@@ -36,6 +37,7 @@ export type Declaration =
   | ManifestsDeclaration
   | { readonly type: "release"; readonly release: Release }
   | { readonly type: "incomplete-release"; readonly release: Apps["incompleteReleases"][number] }
+  | { readonly type: "unevaluated"; readonly part: Unevaluated }
   | { readonly type: "references"; readonly references: Apps["references"] };
 
 interface NamespaceDeclaration {
@@ -55,9 +57,19 @@ interface ManifestsDeclaration {
 const ofType = <Type extends Declaration["type"]>(type: Type, all: readonly Declaration[]) =>
   all.filter((each): each is Extract<Declaration, { type: Type }> => each.type === type);
 
-/** Lists the declared releases, without the incomplete ones. */
-export const releasesIn = (declarations: readonly Declaration[]) =>
+const releasesIn = (declarations: readonly Declaration[]) =>
   ofType("release", declarations).map(({ release }) => release);
+
+const unevaluatedKeysIn = (declarations: readonly Declaration[]) =>
+  ofType("unevaluated", declarations).flatMap(({ part }) =>
+    part.type === "release" ? releaseKeyOf(part.release) : [],
+  );
+
+/** Lists the declared releases as `<namespace>/<release>`, without the incomplete ones. */
+export const releaseKeysIn = (declarations: readonly Declaration[]) => [
+  ...releasesIn(declarations).map(releaseKeyOf),
+  ...unevaluatedKeysIn(declarations),
+];
 
 /**
  * Combines the declarations of all folders, which are in the order in which they were read.
@@ -79,7 +91,7 @@ export function combineDeclarations(declarations: readonly Declaration[]): Omit<
   const incompleteReleases = ofType("incomplete-release", declarations).map(
     ({ release }) => release,
   );
-  const skipped = incompleteReleases.map(releaseKeyOf);
+  const skipped = [...incompleteReleases.map(releaseKeyOf), ...unevaluatedKeysIn(declarations)];
   const withoutSkipped = (release: Release) => ({
     ...release,
     after: release.after.filter((key) => !skipped.includes(key)),
@@ -88,6 +100,7 @@ export function combineDeclarations(declarations: readonly Declaration[]): Omit<
     namespaces,
     releases: sortReleases(releases.map(withoutSkipped)),
     incompleteReleases,
+    unevaluated: ofType("unevaluated", declarations).map(({ part }) => part),
     manifests,
     locations,
     references: ofType("references", declarations).flatMap(({ references }) => references),

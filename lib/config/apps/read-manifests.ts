@@ -12,7 +12,8 @@ import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
 import { findPulumiAnnotations } from "./pulumi-syntax.ts";
 import type { ManifestReferences } from "./schemas.ts";
-import type { KubernetesObject, Manifests } from "./types.ts";
+import type { FluxPart, KubernetesObject, Manifests } from "./types.ts";
+import { evaluate } from "./unevaluated.ts";
 
 /** The default namespace of a group of manifests, and when and how they are applied. */
 type Placement = Omit<Manifests, "objects"> & { readonly namespace: string };
@@ -28,26 +29,27 @@ export function readManifests(
   return [{ type: "references", references }, ...declareObjects(reading, documents, placement)];
 }
 
-/** Reads the Flux files that `file` lists under `manifests`. phoebe only creates their objects. */
+/** Reads the Flux files that `part.file` lists under `manifests`. phoebe only creates their objects. */
 export function readReferencedManifests(
   reading: Reading,
-  file: string,
+  part: FluxPart,
   declared: ManifestReferences,
   placement: Placement,
 ): Declaration[] {
+  const { file } = part;
   const context = fluxContextOf(reading, file, declared);
-  const read = (value: string, namespace: string): Declaration[] => {
+  const read = (own: Reading, value: string, namespace: string): Declaration[] => {
     const path = resolvePath(reading.root, { file, key: "manifests", value });
     const { documents, references } = build(reading, path);
     const substituted = documents.map((each) => substituteAll(context, each));
     return [
       { type: "references", references },
-      ...declareObjects(reading, substituted, { ...placement, namespace, createOnly: true }),
+      ...declareObjects(own, substituted, { ...placement, namespace, createOnly: true }),
     ];
   };
   return declared.manifests.flatMap((entry) => {
     const { path, namespace } = typeof entry === "string" ? { ...placement, path: entry } : entry;
-    return reading.errors.collect(() => read(path, namespace)) ?? [];
+    return evaluate(reading, part, (own) => read(own, path, namespace));
   });
 }
 

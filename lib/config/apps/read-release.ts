@@ -1,9 +1,10 @@
 /** Reads a release's folder: its `release.yaml`, and the values or the HelmRelease that it names. */
 
-import { join, relative, resolve } from "node:path";
+import { join, relative } from "node:path";
 import { ConfigError, parseWith } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
 import { deepMerge } from "../../util/values.ts";
+import { plainSecretsInValues } from "../secrets/warnings.ts";
 import { type Declaration, fluxContextOf, type Reading } from "./declarations.ts";
 import { assertNamedLike, assertPlainData, existsIn, readPlainYaml, resolvePath } from "./files.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
@@ -11,6 +12,7 @@ import { applyOverlay } from "./flux/values.ts";
 import { readReferencedManifests } from "./read-manifests.ts";
 import { chartReleaseSchema, fluxReleaseSchema, todoSchema } from "./schemas.ts";
 import { type Release, releaseKeyOf } from "./types.ts";
+import { evaluate } from "./unevaluated.ts";
 
 type ReleaseLocation = Pick<Release, "folder" | "namespace" | "name">;
 
@@ -30,12 +32,12 @@ interface ReleaseFile {
 export function readRelease(
   reading: Reading,
   location: ReleaseLocation,
-  earlier: readonly Release[],
+  earlier: readonly string[],
 ): Declaration[] {
   assertNamedLike(location.folder, location.name, "release");
   const file = join(location.folder, "release.yaml");
   if (!existsIn(reading.root, file)) {
-    if (earlier.some((release) => releaseKeyOf(release) === releaseKeyOf(location))) return [];
+    if (earlier.includes(releaseKeyOf(location))) return [];
     const detail =
       "is missing. If this folder belongs to Flux, do not list it in phoebe:apps: " +
       `see ${docLink("guides/use-your-flux-repository.md")}`;
@@ -57,22 +59,38 @@ export function readRelease(
 
 /** Reads a release that names its chart, and has its values in files. */
 function readChartRelease(
-  { root }: Reading,
+  reading: Reading,
   { file, content, location }: ReleaseFile,
 ): Declaration[] {
+  const { root } = reading;
   const { valuesFiles, ...declared } = parseWith(chartReleaseSchema, content, file);
   if (declared.lifecycle === "managed" && declared.storageNamespace !== undefined) {
     const detail = "is only for lifecycle: bootstrap or crds. Remove it";
     throw new ConfigError(file, [{ path: "storageNamespace", detail }]);
   }
   const namespaces = declareStorageNamespace(file, declared.storageNamespace);
-  const values = [
-    ...valuesFiles.map((value) => resolvePath(root, { file, key: "valuesFiles", value }, "file")),
-    resolve(root, location.folder, "values.yaml"),
-  ]
-    .map((path) => readPlainYaml(root, relative(root, path)))
-    .reduce(deepMerge);
-  return [...namespaces, { type: "release", release: { ...declared, ...location, values } }];
+  const ownValues = readValuesFile(reading, join(location.folder, "values.yaml"));
+  const read = (): Declaration[] => {
+    const others = valuesFiles
+      .map((value) => resolvePath(root, { file, key: "valuesFiles", value }, "file"))
+      .map((path) => readValuesFile(reading, relative(root, path)));
+    const values = [...others, ownValues].reduce(deepMerge);
+    return [{ type: "release", release: { ...declared, ...location, values } }];
+  };
+  const { lifecycle, cni } = declared;
+  // The `valuesFiles` of a release that Flux owns are usually Flux's.
+  const part = { file, type: "release", release: { ...location, lifecycle, cni } } as const;
+  return [...namespaces, ...(lifecycle === "managed" ? read() : evaluate(reading, part, read))];
+}
+
+function readValuesFile(reading: Reading, file: string): Record<string, unknown> {
+  const values = readPlainYaml(reading.root, file);
+  warnOfSecrets(reading, file, values);
+  return values;
+}
+
+function warnOfSecrets({ warn }: Reading, file: string, values: unknown): void {
+  for (const { path, detail } of plainSecretsInValues(file, values)) warn(path, detail);
 }
 
 /** Reads a release that takes its chart and its values from a Flux HelmRelease. */
@@ -88,17 +106,24 @@ function readFluxRelease(
     throw new ConfigError(location.folder, [{ path: "values.yaml", detail }]);
   }
   const placement = { namespace: location.namespace, release: releaseKeyOf(location) };
-  const manifests = readReferencedManifests(reading, file, declared, placement);
+  const part = { file, release: { ...location, lifecycle, cni } };
+  const ofObjects = { ...part, type: "objects after release" } as const;
+  const manifests = readReferencedManifests(reading, ofObjects, declared, placement);
+  warnOfSecrets(reading, file, { values: declared.values });
 
-  const path = resolvePath(root, { file, key: "helmRelease", value: helmRelease }, "file");
-  const context = fluxContextOf(reading, file, declared);
-  const ofFlux = readHelmRelease(context, path, { ...location, lifecycle });
-  const namespaces = declareStorageNamespace(helmRelease, ofFlux.storageNamespace);
-  const values = applyOverlay(ofFlux.values, declared.values);
-  assertPlainData(helmRelease, { values });
-  const settings = { lifecycle, cni, after, timeout: timeout ?? ofFlux.timeout };
-  const release = { ...ofFlux, ...location, ...settings, values };
-  return [...manifests, ...namespaces, { type: "release", release }];
+  const read = (): Declaration[] => {
+    const path = resolvePath(root, { file, key: "helmRelease", value: helmRelease }, "file");
+    const context = fluxContextOf(reading, file, declared);
+    const ofFlux = readHelmRelease(context, path, { ...location, lifecycle });
+    const namespaces = declareStorageNamespace(helmRelease, ofFlux.storageNamespace);
+    const values = applyOverlay(ofFlux.values, declared.values);
+    assertPlainData(helmRelease, { values });
+    warnOfSecrets(reading, helmRelease, { values: ofFlux.values });
+    const settings = { lifecycle, cni, after, timeout: timeout ?? ofFlux.timeout };
+    const release = { ...ofFlux, ...location, ...settings, values };
+    return [...namespaces, { type: "release", release }];
+  };
+  return [...manifests, ...evaluate(reading, { ...part, type: "release" }, read)];
 }
 
 function declareStorageNamespace(file: string, name: string | undefined): Declaration[] {

@@ -11,14 +11,14 @@
 import { join } from "node:path";
 import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
-import { UserError } from "../../util/errors.ts";
+import { attempt, UserError } from "../../util/errors.ts";
 import { refuseUnread } from "../unread-files.ts";
 import {
   combineDeclarations,
   type Declaration,
   fluxContextOf,
   type Reading,
-  releasesIn,
+  releaseKeysIn,
 } from "./declarations.ts";
 import { assertNamedLike, existsIn, readPlainYaml, resolvePath } from "./files.ts";
 import { listFolders, readNamespaceTree } from "./flux/namespaces.ts";
@@ -28,14 +28,16 @@ import { findPulumiAnnotations } from "./pulumi-syntax.ts";
 import { declareObjects, readManifests, readReferencedManifests } from "./read-manifests.ts";
 import { readRelease } from "./read-release.ts";
 import { fluxFileSchema } from "./schemas.ts";
-import { type Apps, type Release, releaseKeyOf } from "./types.ts";
+import { type Apps, releaseKeyOf } from "./types.ts";
+import { asUnevaluated, describeUnevaluated, evaluate } from "./unevaluated.ts";
 import { findUnreadAppFiles } from "./unread-files.ts";
 
 /**
  * Reads app folders. Each adds to the ones before it. No secret is resolved.
  *
  * @param root - The folder of `Pulumi.yaml`, to which all paths are relative.
- * @throws {UserError} Lists every problem in the files.
+ * @throws {UserError} Lists every problem in phoebe's own files. Those in Flux's files are in
+ *   `unevaluated`.
  */
 export function readApps(root: string, folders: string | readonly string[]): Apps {
   const errors = new ErrorCollector();
@@ -52,19 +54,24 @@ export function readApps(root: string, folders: string | readonly string[]): App
     (fluxFile) => errors.collect(() => readFluxManifests(reading, fluxFile)) ?? [],
   );
   for (const folder of [folders].flat())
-    declarations.push(...readAppFolder(reading, folder, releasesIn(declarations)));
+    declarations.push(...readAppFolder(reading, folder, releaseKeysIn(declarations)));
   for (const folder of [folders].flat())
     errors.collect(() => refuseUnread(root, "apps", findUnreadAppFiles(root, folder)));
   // A file that the search for Flux's objects has skipped may hold what an error calls missing.
   const { undecodable, unparsable } = reading.tree.repository;
   const asSkipped = ({ message }: Error) => `Skipped in the search for Flux's objects: ${message}`;
   for (const error of undecodable) warnings.add(asSkipped(error));
-  for (const error of errors.hasErrors ? [...undecodable, ...unparsable] : [])
-    errors.add(new UserError(asSkipped(error)));
   errors.throwIfAny();
+  const apps = combineDeclarations(declarations);
+  const skipped = [...undecodable, ...unparsable].map(asSkipped);
+  const unevaluated = apps.unevaluated.map((part) => ({
+    ...part,
+    causes: [...part.causes, ...skipped],
+  }));
   return {
-    ...combineDeclarations(declarations),
-    warnings: [...warnings, ...reading.tree.warnings],
+    ...apps,
+    unevaluated,
+    warnings: [...describeUnevaluated(unevaluated), ...warnings, ...reading.tree.warnings],
   };
 }
 
@@ -72,46 +79,56 @@ export function readApps(root: string, folders: string | readonly string[]): App
 interface FluxFile {
   readonly file: string;
   readonly declared: z.output<typeof fluxFileSchema>;
-  /** The absolute path of `declared.cluster`. */
-  readonly cluster: string | undefined;
+  /** The absolute path of `declared.cluster`, or why there is no such folder. */
+  readonly cluster: string | UserError | undefined;
 }
 
 function parseFluxFile(root: string, folder: string): FluxFile | undefined {
   const file = join(folder, "flux.yaml");
   if (!existsIn(root, file)) return undefined;
   const declared = parseWith(fluxFileSchema, readPlainYaml(root, file), file);
+  const value = declared.cluster;
   const cluster =
-    declared.cluster &&
-    resolvePath(root, { file, key: "cluster", value: declared.cluster }, "folder");
+    value && attempt(() => resolvePath(root, { file, key: "cluster", value }, "folder"));
   return { file, declared, cluster };
 }
 
 /** Creates the tree of Flux Kustomizations. A later file's settings replace an earlier file's. */
-const fluxTreeOf = (root: string, files: readonly FluxFile[]) =>
-  new FluxTree(new Repository(root), {
-    cluster: files.findLast(({ cluster }) => cluster !== undefined)?.cluster,
+function fluxTreeOf(root: string, files: readonly FluxFile[]): FluxTree {
+  const cluster = files.findLast((each) => each.cluster !== undefined)?.cluster;
+  return new FluxTree(new Repository(root), {
+    ...(cluster instanceof UserError ? { clusterError: cluster } : { cluster }),
     substitute: Object.assign({}, ...files.map(({ declared }) => declared.substitute)),
   });
-
-/** Reads the namespaces and the manifests that a `flux.yaml` takes from Flux's files. */
-function readFluxManifests(reading: Reading, { file, declared }: FluxFile): Declaration[] {
-  const placement = { namespace: "default", createOnly: true };
-  const context = fluxContextOf(reading, file, declared);
-  const value = declared.namespaces;
-  const folder = value && resolvePath(reading.root, { file, key: "namespaces", value }, "folder");
-  const namespaces = folder ? readNamespaceTree(reading.tree.repository, folder) : [];
-  const documents = namespaces.map((each) => substituteAll(context, each));
-  return [
-    ...declareObjects(reading, documents, placement),
-    ...readReferencedManifests(reading, file, declared, placement),
-  ];
 }
 
-/** @param earlier - The releases of the app folders before this one. */
+/** Reads the namespaces and the manifests that a `flux.yaml` takes from Flux's files. */
+function readFluxManifests(reading: Reading, { file, declared, cluster }: FluxFile): Declaration[] {
+  const part = { file, type: "objects before releases" } as const;
+  const placement = { namespace: "default", createOnly: true };
+  const context = fluxContextOf(reading, file, declared);
+  const namespaces = evaluate(reading, part, (own) => {
+    if (cluster instanceof UserError) throw cluster;
+    const value = declared.namespaces;
+    const folder = value && resolvePath(reading.root, { file, key: "namespaces", value }, "folder");
+    const documents = folder ? readNamespaceTree(reading.tree.repository, folder) : [];
+    // One namespace with an unknown variable does not keep the others from being read.
+    const substituted = documents.map((each) => attempt(() => substituteAll(context, each)));
+    const known = substituted.flatMap((each) => (each instanceof UserError ? [] : each));
+    const errors = substituted.filter((each) => each instanceof UserError);
+    return [
+      ...declareObjects(own, known, placement),
+      ...errors.map((each) => asUnevaluated(part, each)),
+    ];
+  });
+  return [...namespaces, ...readReferencedManifests(reading, part, declared, placement)];
+}
+
+/** @param earlier - The releases of the app folders before this one, by their keys. */
 function readAppFolder(
   reading: Reading,
   folder: string,
-  earlier: readonly Release[],
+  earlier: readonly string[],
 ): Declaration[] {
   if (!existsIn(reading.root, folder)) {
     const detail = "the folder does not exist. Use [] to manage no apps";
@@ -129,7 +146,7 @@ function readNamespaceFolder(
   reading: Reading,
   folder: string,
   namespace: string,
-  earlier: readonly Release[],
+  earlier: readonly string[],
 ): Declaration[] {
   assertNamedLike(folder, namespace, "namespace");
   const collect = (read: () => Declaration[]) => reading.errors.collect(read) ?? [];

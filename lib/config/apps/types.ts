@@ -56,6 +56,21 @@ export interface Manifests {
   objects: KubernetesObject[];
 }
 
+/** What phoebe's own files say about a release that Flux owns. */
+export type FluxRelease = Pick<Release, "namespace" | "name" | "lifecycle" | "cni">;
+
+/** A part of the apps that comes from Flux's files. */
+export type FluxPart = {
+  /** The `release.yaml` or `flux.yaml` that refers to those files. */
+  readonly file: string;
+} & (
+  | { readonly type: "release" | "objects after release"; readonly release: FluxRelease }
+  | { readonly type: "objects before releases" }
+);
+
+/** A part that is left out, because Flux's files cannot be evaluated. */
+export type Unevaluated = FluxPart & { readonly causes: readonly string[] };
+
 /** Everything that a stack installs in the cluster. */
 export interface Apps {
   namespaces: Namespace[];
@@ -63,6 +78,8 @@ export interface Apps {
   releases: Release[];
   /** The releases that are skipped, because their `release.yaml` has a `todo`. */
   incompleteReleases: { namespace: string; name: string; problem: Problem }[];
+  /** What is missing from the other fields. Only a run that would install it has to stop. */
+  unevaluated: Unevaluated[];
   manifests: Manifests[];
   /** The `<file>:<line>` of each object. */
   locations: Map<KubernetesObject, string>;

@@ -1,7 +1,8 @@
-/** Warns of secrets that are written in plain text in patches, manifests and schematics. */
+/** Warns of secrets that are written in plain text in patches, values, manifests and schematics. */
 import { dirname, resolve } from "node:path";
-import type { Problem } from "../../util/config-error.ts";
+import { formatKeyPath, type Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
+import { isMapping } from "../../util/values.ts";
 import { type Scalar, scalarsIn } from "../../util/yaml-scalars.ts";
 import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
 import type { DeclaredSchematic } from "../machines/schematic.ts";
@@ -39,7 +40,7 @@ export function privateSecretsIn(root: string, file: string, text: string): stri
   return values.length > 0 && isPrivateFile(root, file) ? values : [];
 }
 
-function looksSecret({ value, path, isKey }: Scalar): boolean {
+function looksSecret({ value, path, isKey }: Pick<Scalar, "value" | "path" | "isKey">): boolean {
   if (isKey || !value || isReference(value) || isPlaceholder(value)) return false;
   if (embeddedReferencesIn(value).length > 0) return hasPlainSecret(value);
   const key = path.split(".").at(-1) ?? "";
@@ -52,6 +53,50 @@ function looksSecret({ value, path, isKey }: Scalar): boolean {
 
 const isSecretSetting = (name: string, value: string) =>
   (secretName.test(name) || name === "auth") && !harmlessValue.test(value);
+
+/** Matches the keys of Helm values that only say where a secret is, or how it is used. */
+const aboutSecret =
+  /^existing|(name|namespace|ref|file|path|dir|ttl|url|uri|endpoint|class|type|mode|method|policy|provider|prefix|audience|header)$/i;
+
+/** Matches the keys whose value is a secret in some charts, and the name of a Secret or of its key in others. */
+const mayNameSecret = /secret|credential|(password|token)_?key/i;
+
+/** Matches a name that is made of words, such as `db-login` or `ADMIN_PASSWORD`. */
+const nameOfWords = /^[A-Za-z]+\d{0,2}([._/-]([A-Za-z]+\d{0,2}|s3|k8s))*$/;
+
+/** Matches a template of Helm, or a variable of Flux, a shell or Grafana. */
+const expression = /\{\{.*?\}\}|\$\$?(\{[^}]*\}|\(\w+\)|__\w+\{[^}]*\}|[A-Z_]+\b)/g;
+
+/** Returns a warning for each of a release's Helm values that looks like a plaintext secret. */
+export function plainSecretsInValues(file: string, values: unknown): Problem[] {
+  const detail =
+    "looks like a secret. Unless git ignores the file, it is visible in previews. Put it in a " +
+    `Secret, and refer to that by name: see ${docLink("guides/add-an-app.md#add-a-secret")}`;
+  const find = (value: unknown, path: PropertyKey[], key: string): string[] => {
+    if (Array.isArray(value))
+      return value.flatMap((item, index) => find(item, [...path, index], key));
+    if (!isMapping(value)) return isSecretValue(key, value) ? [formatKeyPath(path)] : [];
+    // An environment variable has its name beside its value.
+    const keyOf = (name: string) => (name === "value" ? String(value.name ?? key) : name);
+    return Object.entries(value).flatMap(([name, child]) =>
+      find(child, [...path, name], keyOf(name)),
+    );
+  };
+  return find(values, [], "").map((path) => ({ path: `${file}: ${path}`, detail }));
+}
+
+function isSecretValue(key: string, written: unknown): boolean {
+  if (typeof written !== "string") return typeof written === "number" && /password$/i.test(key);
+  const value = written.replace(expression, "").trim();
+  const isReferring =
+    aboutSecret.test(key) ||
+    (mayNameSecret.test(key) && nameOfWords.test(value)) ||
+    value !== written.trim();
+  // Without its key, a value is judged by its content alone.
+  if (isReferring)
+    return looksSecret({ value: value.replaceAll(":@", "@"), path: "", isKey: false });
+  return looksSecret({ value, path: key, isKey: false });
+}
 
 /** Returns a warning for each value in the schematics that looks like a secret. */
 export function schematicSecretWarnings(schematics: Iterable<DeclaredSchematic>): Problem[] {

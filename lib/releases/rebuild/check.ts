@@ -7,6 +7,7 @@ import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
 import { fetchChart, resolveChart, WrongChartError } from "../../config/apps/charts.ts";
 import type { Release } from "../../config/apps/types.ts";
+import { listByFile } from "../../config/apps/unevaluated.ts";
 import { overrideFor, withCheckName } from "../../config/checks.ts";
 import type { Stack } from "../../config/load.ts";
 import { hasOverride, permanentOverrideAdvice } from "../../config/overrides.ts";
@@ -56,7 +57,12 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
   if (managesOnlyNodes(stack) && cni.every(({ severity }) => severity !== "error"))
     return { verdict: "nodes-only", summary: describeNodesOnly(stack), findings: [] };
 
+  // The other checks would miss what those parts provide, and so report mostly their consequences.
+  const unevaluated = checkEvaluated(stack).map((finding) => downgradeIfAllowed(stack, finding));
+  if (unevaluated.some(({ severity }) => severity === "error")) return conclude(unevaluated);
+
   const findings = [
+    ...unevaluated,
     ...checkReleases(stack, sources),
     ...cni,
     ...checkKinds(stack, sources),
@@ -76,13 +82,15 @@ export async function checkRebuildOffline(
   stack: Stack,
 ): Promise<{ note?: string; warnings: string[] }> {
   if (managesOnlyNodes(stack)) return { note: describeNodesOnly(stack), warnings: [] };
-  if (hasOverride(stack, overrideFor("rebuild-cni"))) return { warnings: [] };
+  // What cannot be evaluated has its own warning, and may be the CNI.
+  if (stack.unevaluated.length > 0 || hasOverride(stack, overrideFor("rebuild-cni")))
+    return { warnings: [] };
   const findings = checkCni(controlPlaneConfig(stack), await renderSources(stack, new Map()));
   return { warnings: findings.map(({ path, detail }) => `${path}: ${detail}`) };
 }
 
-const managesOnlyNodes = ({ releases, incompleteReleases, manifests }: Stack) =>
-  releases.length + incompleteReleases.length + manifests.length === 0;
+const managesOnlyNodes = ({ releases, incompleteReleases, unevaluated, manifests }: Stack) =>
+  releases.length + incompleteReleases.length + unevaluated.length + manifests.length === 0;
 
 function describeNodesOnly(stack: Stack): string {
   const missing = installsCni(controlPlaneConfig(stack)) ? "your apps" : "the CNI and your apps";
@@ -107,6 +115,15 @@ export async function fetchAll(root: string, stack: Stack): Promise<Map<Release,
   const fetchEntry = async (release: Release) => [release, await fetchOne(release)] as const;
   return new Map(await pMap(stack.releases, fetchEntry, { concurrency: 4 }));
 }
+
+const checkEvaluated = ({ unevaluated }: Stack): Finding[] =>
+  listByFile(unevaluated).map(({ file, subject, cause }) => ({
+    severity: "error",
+    check: "unevaluated-app",
+    subject,
+    path: file,
+    detail: `cannot be evaluated: ${cause}`,
+  }));
 
 function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]): Finding[] {
   const incomplete = incompleteReleases.map(

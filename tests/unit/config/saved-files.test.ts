@@ -210,7 +210,7 @@ test("a path in a printed command is quoted", () => {
 test.each([
   ["is not valid UTF-8", Buffer.from("# Zürich\nkind: HelmRepository\nname: charts", "latin1")],
   ["indented with a tab", "kind: HelmRepository\nmetadata:\n\tname: charts"],
-])("if a Flux object seems to be missing, the error adds that its file %s", (cause, content) => {
+])("if a Flux object seems to be missing, the warning adds that its file %s", (cause, content) => {
   const chart = "{ chart: c, version: 1.0.0, sourceRef: { kind: HelmRepository, name: charts } }";
   const root = project({
     "apps/web/shop/release.yaml": "helmRelease: flux/shop.yaml",
@@ -220,5 +220,5 @@ metadata: { name: shop }
 spec: { chart: { spec: ${chart} } }`,
   });
   writeFileSync(join(root, "flux/charts.yaml"), content);
-  expect(() => readApps(root, "apps")).toThrow(new RegExp(`flux/charts.yaml.*${cause}`, "s"));
+  expect(readApps(root, "apps").warnings[0]).toMatch(new RegExp(`flux/charts.yaml.*${cause}`, "s"));
 });

@@ -16,6 +16,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { findKustomization } from "../run-kustomize.ts";
+import { type Artifact, type FindRoot, rootOfAlias } from "./artifacts.ts";
 import type { Repository } from "./repository.ts";
 
 /** A folder of the repository, and where it is in a source's artifact. Both are absolute. */
@@ -36,29 +37,26 @@ function findInRepository(mounts: readonly Mount[], path: string): string | unde
 /**
  * Returns the folders that an ArtifactGenerator copies into an artifact.
  *
- * @param findRoot - Returns the folder that one of the generator's sources stands for.
  * @throws {ConfigError} Unless it copies whole folders, and keeps the paths between them.
  * @see https://fluxcd.io/flux/components/source/artifactgenerators/
  */
 export function readMounts(
   { projectRoot }: Repository,
-  generator: SourceDocument,
-  artifact: unknown,
-  findRoot: (source: unknown) => string | undefined,
+  artifact: Artifact,
+  findRoot: FindRoot,
 ): Mount[] {
+  const { generator } = artifact;
   const refuse = () =>
     fieldError(
       generator,
       "spec.artifacts",
-      `phoebe follows ${stringAt(artifact, "name")} only if it copies whole folders of this ` +
+      `phoebe follows ${artifact.name} only if it copies whole folders of this ` +
         "repository, without exclude or strategy, and keeps the paths between them",
     );
-  const mounts = listAt(artifact, "copy").map((copy) => {
+  const mounts = artifact.copy.map((copy) => {
     const [, alias, path = "", glob] =
       /^@([^/]+)\/([^*?[]*?)(\/?\*\*)?$/.exec(stringAt(copy, "from") ?? "") ?? [];
-    const sources = listAt(generator.content, "spec.sources");
-    const source = sources.find((each) => stringAt(each, "alias") === alias);
-    const root = source ? findRoot(source) : undefined;
+    const root = rootOfAlias(generator, alias, findRoot);
     const from = root && join(root, normalize(path));
     const isPlain =
       listAt(copy, "exclude").length === 0 &&

@@ -13,6 +13,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { includedPaths } from "../kustomize.ts";
+import type { Artifact } from "./artifacts.ts";
 import { generateKustomization, type Mount, readMounts } from "./generate.ts";
 import { hasFluxKustomization, isFluxKustomization, type Repository } from "./repository.ts";
 import { scopeOf } from "./substitute-from.ts";
@@ -41,7 +42,7 @@ export interface SyncContext {
   /** Substitutes variables with the settings of `flux.yaml`. */
   resolve(object: Applied): SourceDocument;
   find(reference: ObjectReference, from: Sync): Applied | undefined;
-  findArtifactGenerator(artifact: ObjectReference, from: Sync): Applied | undefined;
+  findArtifact(artifact: ObjectReference, from: Sync): Artifact | undefined;
   build(kustomization: SourceDocument): BuiltObject[];
   warn(message: string): void;
 }
@@ -85,6 +86,11 @@ export class Sync {
     this.#context = context;
     this.#object = object;
     this.parent = object.sync;
+  }
+
+  /** The absolute path of the file that declares it. This never throws. */
+  get path(): string {
+    return this.#object.document.path;
   }
 
   /** The Kustomization, with its parent's patches and variables. */
@@ -183,26 +189,22 @@ export class Sync {
   #findMounts(kustomization: SourceDocument): Mount[] {
     const source = mappingAt(kustomization.content, "spec.sourceRef");
     if (source.kind !== "ExternalArtifact") {
-      const from = this.#findSourceRoot(source, stringAt(kustomization.content, "spec.path"));
+      const from = this.findSourceRoot(source, stringAt(kustomization.content, "spec.path"));
       return from ? [{ from, to: "/" }] : [];
     }
     const name = String(source.name);
     const namespace = stringAt(source, "namespace") ?? namespaceOf(kustomization);
-    const found = this.#context.findArtifactGenerator({ kind: source.kind, name, namespace }, this);
-    if (!found)
+    const artifact = this.#context.findArtifact({ kind: source.kind, name, namespace }, this);
+    if (!artifact)
       throw fieldError(kustomization, "spec.sourceRef", `no ArtifactGenerator creates ${name}`);
-    const generator = this.#context.resolve(found);
-    const artifacts = listAt(generator.content, "spec.artifacts");
-    const artifact = artifacts.find((each) => stringAt(each, "name") === name);
-    const findRoot = (each: unknown) => this.#findSourceRoot(each);
-    return readMounts(this.#context.repository, generator, artifact, findRoot);
+    return readMounts(this.#context.repository, artifact, (each) => this.findSourceRoot(each));
   }
 
   /**
    * Returns the folder that a source stands for, if it is this repository. A second GitRepository
    * often is, but the path "./" would fit any other as well.
    */
-  #findSourceRoot(reference: unknown, path = ""): string | undefined {
+  findSourceRoot(reference: unknown, path = ""): string | undefined {
     const { repository, source } = this.#context;
     const isGit = (stringAt(reference, "kind") ?? "GitRepository") === "GitRepository";
     if (stringAt(reference, "name") === source.name)

@@ -3,21 +3,15 @@
  * down level by level. It runs kustomize only for the Kustomizations that include a wanted file or
  * further Kustomizations, so the others cost nothing and may be broken.
  */
-import { relative } from "node:path";
+import { relative, sep } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { ErrorCollector } from "../../../util/config-error.ts";
 import { attempt, UserError } from "../../../util/errors.ts";
 import type { BuiltObject } from "../built-objects.ts";
-import {
-  fieldAt,
-  kindOf,
-  listAt,
-  objectNameOf,
-  type SourceDocument,
-  stringAt,
-} from "../documents.ts";
+import { fieldAt, kindOf, objectNameOf, type SourceDocument, stringAt } from "../documents.ts";
 import { buildManifests } from "../kustomize.ts";
 import { runKustomize } from "../run-kustomize.ts";
+import { type Artifact, listArtifacts } from "./artifacts.ts";
 import { type FluxRoot, findRoots, generateRoot, rootAt } from "./clusters.ts";
 import type { Repository } from "./repository.ts";
 import {
@@ -39,6 +33,8 @@ export interface FluxContext extends Required<Overrides> {
 interface TreeSettings {
   /** The absolute path of the folder that Flux syncs. It is optional if there is only one. */
   readonly cluster?: string;
+  /** Why the folder that `flux.yaml` names cannot be used. Every search then fails. */
+  readonly clusterError?: UserError;
   readonly substitute?: Readonly<Record<string, string>>;
 }
 
@@ -47,6 +43,29 @@ interface Search<T> {
   readonly found: T[];
   /** If nothing was found, the errors of the Kustomizations that could not be followed. */
   readonly failures: string[];
+}
+
+/** One mistake can break every Kustomization, so no more failures than these are printed. */
+const maxListedFailures = 3;
+
+/** Joins the first few failures, and counts the others. */
+export function listFailures(failures: readonly string[]): string {
+  const { length } = failures.slice(maxListedFailures);
+  const count = length > 0 ? [`and ${length} more`] : [];
+  return [...failures.slice(0, maxListedFailures), ...count].join("\n");
+}
+
+/** A search has found nothing, but could not look into some Kustomizations. */
+export class SearchError extends UserError {
+  /** The likeliest cause comes first. */
+  readonly failures: readonly string[];
+
+  constructor(what: string, failures: readonly string[]) {
+    super(
+      `The ${what} may be applied by a Kustomization that cannot be evaluated:\n${listFailures(failures)}`,
+    );
+    this.failures = failures;
+  }
 }
 
 /** A Kustomization whose name prefix grows with each level would otherwise never end. */
@@ -76,6 +95,7 @@ export class FluxTree {
   get root(): { readonly start?: FluxRoot; readonly sync?: Sync } {
     if (this.#root) return this.#root;
     const { repository, settings } = this;
+    if (settings.clusterError) throw settings.clusterError;
     const roots = settings.cluster ? [rootAt(repository, settings.cluster)] : findRoots(repository);
     const [start, other] = roots;
     if (other) {
@@ -108,7 +128,7 @@ export class FluxTree {
       source: { root: start.sourceRoot, name: stringAt(document.content, "spec.sourceRef.name") },
       resolve: (object) => this.resolve(object),
       find: (reference, from) => this.find(reference, from),
-      findArtifactGenerator: (artifact, from) => this.#findArtifactGenerator(artifact, from),
+      findArtifact: (artifact, from) => this.#findArtifact(artifact, from),
       build: (kustomization) => this.#build(kustomization),
       warn: (message) => this.warnings.add(message),
     };
@@ -155,28 +175,32 @@ export class FluxTree {
   /**
    * Returns what `select` finds in the highest level of Kustomizations in which it finds anything.
    *
+   * @param near - The path of a wanted file. The failures closest to it come first.
    * @throws {UserError} What `select` throws, such as the error of a build that it needs.
    */
-  search<T>(select: (sync: Sync) => T[]): Search<T> {
-    const failures = new Set<string>();
-    const follow = <R>(action: () => R[]): R[] => {
+  search<T>(select: (sync: Sync) => T[], near = this.repository.gitRoot): Search<T> {
+    const distances = new Map<string, number>();
+    const follow = <R>(sync: Sync, action: () => R[]): R[] => {
       const result = attempt(action);
       if (!(result instanceof UserError)) return result;
-      failures.add(result.message);
+      distances.set(result.message, relative(near, sync.path).split(sep).length);
       return [];
     };
     let level = this.root.sync ? [this.root.sync] : [];
     for (let count = 0; level.length > 0; count += level.length) {
       if (count > maxSyncs) throw new UserError(`Flux's tree has over ${maxSyncs} Kustomizations.`);
-      const usable = level.flatMap((sync) => follow(() => (sync.files.size > 0 ? [sync] : [])));
+      const usable = level.flatMap((sync) =>
+        follow(sync, () => (sync.files.size > 0 ? [sync] : [])),
+      );
       // Many Kustomizations can include one file, as a component. One that works is enough.
       const errors = new ErrorCollector();
       const found = usable.flatMap((sync) => errors.collect(() => select(sync)) ?? []);
       if (found.length > 0) return { found, failures: [] };
       errors.throwIfAny();
-      level = usable.flatMap((sync) => follow(() => sync.children));
+      level = usable.flatMap((sync) => follow(sync, () => sync.children));
     }
-    return { found: [], failures: [...failures] };
+    const failures = [...distances].sort(([, a], [, b]) => a - b).map(([message]) => message);
+    return { found: [], failures };
   }
 
   /**
@@ -188,7 +212,8 @@ export class FluxTree {
     kind: string,
     matches: (object: Applied) => boolean,
   ): Search<Applied> {
-    if (paths.length === 0) return { found: [], failures: [] };
+    const [first] = paths;
+    if (!first) return { found: [], failures: [] };
     if (!this.root.sync) {
       const found = paths.flatMap((path) => this.#readAlone(path, kind)).filter(matches);
       return { found, failures: [] };
@@ -196,10 +221,12 @@ export class FluxTree {
     // After a patch that replaces all annotations, an object's origin is the patch's kustomization.
     const mayComeFrom = ({ path, yaml }: BuiltObject) =>
       paths.includes(path) || yaml.includes("configuredIn:");
-    return this.search((sync) =>
-      paths.some((path) => sync.files.has(path))
-        ? sync.objects(kind, mayComeFrom).filter(matches)
-        : [],
+    return this.search(
+      (sync) =>
+        paths.some((path) => sync.files.has(path))
+          ? sync.objects(kind, mayComeFrom).filter(matches)
+          : [],
+      first,
     );
   }
 
@@ -238,16 +265,22 @@ export class FluxTree {
     return sync.objects(kind, ({ yaml }) => yaml.includes(name) || /^ {2}name: .*\$/m.test(yaml));
   }
 
-  #findArtifactGenerator({ name, namespace }: ObjectReference, from: Sync): Applied | undefined {
+  #findArtifact({ name, namespace }: ObjectReference, from: Sync): Artifact | undefined {
     const kind = "ArtifactGenerator";
-    const matches = ({ document }: Applied) =>
-      mayBeIn(namespace, document) &&
-      listAt(document.content, "spec.artifacts").some((each) => stringAt(each, "name") === name);
-    const paths = this.repository.search(/kind: *ArtifactGenerator/).map(({ path }) => path);
-    return (
+    const artifactOf = (object: Applied) => {
+      const generator = this.resolve(object);
+      return listArtifacts(generator, (source) => from.findSourceRoot(source)).find(
+        (each) => each.name === name && (!namespace || (each.namespace ?? namespace) === namespace),
+      );
+    };
+    const matches = (object: Applied) => artifactOf(object) !== undefined;
+    const paths = this.repository
+      .search(/kind["']?: *["']?ArtifactGenerator/)
+      .map(({ path }) => path);
+    const found =
       this.#objectsNear(kind, name, from).find(matches) ??
-      chooseOne(`artifact ${name}`, { ...this.builtFrom(paths, kind, matches), failures: [] })
-    );
+      chooseOne(`artifact ${name}`, { ...this.builtFrom(paths, kind, matches), failures: [] });
+    return found && artifactOf(found);
   }
 }
 
@@ -260,10 +293,7 @@ const mayBeIn = (namespace: string | undefined, document: SourceDocument) =>
  * @throws {UserError} If it found different ones, or none while a Kustomization is broken.
  */
 export function chooseOne(what: string, { found, failures }: Search<Applied>): Applied | undefined {
-  if (failures.length > 0)
-    throw new UserError(
-      `The ${what} may be applied by a Kustomization that cannot be evaluated:\n${failures.join("\n")}`,
-    );
+  if (failures.length > 0) throw new SearchError(what, failures);
   const [first, ...others] = found;
   const bodyOf = ({ document: { content }, sync }: Applied) => [
     fieldAt(content, "spec") ?? fieldAt(content, "data"),
@@ -287,7 +317,10 @@ export function chooseOne(what: string, { found, failures }: Search<Applied>): A
 export function substituteAll(context: FluxContext, document: SourceDocument): SourceDocument {
   if (!hasVariables(document.content)) return document;
   const { tree } = context;
-  const { found, failures } = tree.search((sync) => (sync.files.has(document.path) ? [sync] : []));
+  const { found, failures } = tree.search(
+    (sync) => (sync.files.has(document.path) ? [sync] : []),
+    document.path,
+  );
   // A default is safe only if it is certain that no Kustomization sets the variable.
   const reason = `may be set by a Kustomization that cannot be evaluated: ${failures[0]}`;
   const variable: Variable = failures[0] ? { status: "unknown", reason } : { status: "unset" };

@@ -1,9 +1,13 @@
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { readApps } from "../../../../lib/config/apps/read.ts";
 import { project } from "../../../support/project.ts";
-import { app, fluxKustomization, fluxProject } from "../../../unit/config/apps/flux/fixtures.ts";
+import {
+  app,
+  fluxKustomization,
+  fluxProject,
+  readEvaluatedApps,
+} from "../../../unit/config/apps/flux/fixtures.ts";
 
 test("a Flux Kustomization's build is confined too", () => {
   const root = fluxProject({
@@ -11,5 +15,5 @@ test("a Flux Kustomization's build is confined too", () => {
     "cluster/sync.yaml": fluxKustomization({ components: ["link"] }),
   });
   symlinkSync(project({ "kustomization.yaml": "kind: Component" }), join(root, "..", app, "link"));
-  expect(() => readApps(root, "apps")).toThrow("link leads outside the git repository");
+  expect(() => readEvaluatedApps(root)).toThrow("link leads outside the git repository");
 });

@@ -51,6 +51,14 @@ test("a stack with a CNI, DNS and a controller that syncs passes without finding
   });
 });
 
+test("a release that cannot be evaluated fails the check, without its consequences", async () => {
+  const moved = { "apps/kube-system/network/release.yaml": "helmRelease: moved.yaml\ncni: true" };
+  expect(await check(projectWith({ flux }, moved))).toMatchObject({
+    verdict: "fails",
+    findings: containing("moved.yaml"),
+  });
+});
+
 test("a machine config document of a newer Talos leaves the stack unchecked", async () => {
   const root = projectWith({ network, flux });
   const stack = await readStack(root, "Pulumi.home.yaml", mirrored);

@@ -125,3 +125,34 @@ describe("a Secret manifest", () => {
     expect(warnings).toHaveLength(count);
   });
 });
+
+describe("in Helm values", () => {
+  const folder = "apps/kube-system/cilium";
+  const warningsOf = (values: string) =>
+    readApps(project({ [`${folder}/values.yaml`]: values }), "apps").warnings;
+
+  test.each([
+    ["auth: { password: hunter2 }", "auth.password"],
+    ["adminPassword: 20240101", "adminPassword"],
+    ["cloudflare: { apiToken: abcdef }", "cloudflare.apiToken"],
+    ["s3: { secretKey: wJalr9XUtn7FEMI }", "s3.secretKey"],
+    ["env: [{ name: DB_PASSWORD, value: hunter2 }]", "env[0].value"],
+    ["url: postgres://app:hunter2@db/app", "url"],
+  ])("%s gets a warning, which does not show the value", (values, path) => {
+    const [warning, ...others] = warningsOf(values);
+    expect(warning).toContain(`${folder}/values.yaml: ${path}: looks like a secret`);
+    expect([warning?.match(/hunter2|20240101|abcdef|wJalr/), others]).toEqual([null, []]);
+  });
+
+  test.each([
+    "auth: { existingSecret: db-login, passwordKey: password, secretName: tls1 }",
+    "imagePullSecrets: [registry-login]",
+    "env: [{ name: TOKEN, valueFrom: { secretKeyRef: { name: a, key: b } } }]",
+    "password: ''",
+    "password: '{{ .Values.other }}'",
+    "clientSecret: $__file{/etc/secret}",
+    "url: postgres://app:$(PASSWORD)@db/app",
+    "automountServiceAccountToken: false",
+    "tokenUrl: https://login.example/token",
+  ])("%s gets none", (values) => expect(warningsOf(values)).toEqual([]));
+});

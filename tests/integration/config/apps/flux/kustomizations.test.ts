@@ -14,6 +14,7 @@ import {
   helmRelease,
   joined,
   manifest,
+  readEvaluatedApps,
   source,
   variable,
 } from "../../../../unit/config/apps/flux/fixtures.ts";
@@ -31,19 +32,17 @@ const withParent = (spec: object = {}) => ({
 });
 const withValues = (values: object) => ({ [helmReleasePath]: helmRelease({ values }) });
 
-const read = (files: Files) =>
-  readApps(
-    fluxProject({
-      [releaseFilePath]: releaseFileText,
-      "apps/tools/sources.yaml": undefined,
-      [`${app}/source.yaml`]: source(),
-      ...withValues({ a: unsubstituted }),
-      ...withSync(),
-      ...withParent(),
-      ...files,
-    }),
-    "apps",
-  );
+const projectWith = (files: Files) =>
+  fluxProject({
+    [releaseFilePath]: releaseFileText,
+    "apps/tools/sources.yaml": undefined,
+    [`${app}/source.yaml`]: source(),
+    ...withValues({ a: unsubstituted }),
+    ...withSync(),
+    ...withParent(),
+    ...files,
+  });
+const read = (files: Files) => readEvaluatedApps(projectWith(files));
 const readValue = (files: Files) => read(files).releases[0]?.values.a;
 
 // These build parts of a Flux Kustomization's spec.
@@ -338,6 +337,60 @@ describe("an ArtifactGenerator", () => {
       /artifacts.yaml:\d+.*\n.*phoebe follows part only if/,
     );
   });
+});
+
+describe("an ArtifactGenerator with a pathPattern", () => {
+  const withPattern = (pathPattern: string, artifact: object, sourceRef: object) => ({
+    ...withSync({
+      path: "./app",
+      sourceRef: { kind: "ExternalArtifact", ...sourceRef },
+      ...substituting({ A: "b" }),
+    }),
+    "cluster/artifacts.yaml": stringify({
+      apiVersion: "source.extensions.fluxcd.io/v1beta1",
+      kind: "ArtifactGenerator",
+      metadata: { name: "split", namespace: "flux-system" },
+      spec: {
+        sources: [{ alias: "git", kind: "GitRepository", name: "flux-system" }],
+        pathPattern,
+        artifacts: [artifact],
+      },
+    }),
+  });
+  const copying = (folder: string) => ({ copy: [{ from: `${folder}/**`, to: "@artifact/" }] });
+
+  test.each([
+    ["@git/apps/tools/{app}", { name: "{app}" }, { name: "greeter" }],
+    ["@git/apps/{group}/gree{rest}", { name: "{group}-{rest}" }, { name: "tools-ter" }],
+    [
+      "@git/apps/{group}/{app}",
+      { name: "{app}", namespace: "{group}" },
+      { name: "greeter", namespace: "tools" },
+    ],
+  ])("makes an artifact of each folder that matches %s", (pattern, artifact, sourceRef) => {
+    const files = withPattern(pattern, { ...artifact, ...copying(pattern) }, sourceRef);
+    expect(readValue(files)).toBe("b");
+  });
+
+  test("makes no artifact of a folder that does not exist", () => {
+    const artifact = { name: "{app}", ...copying("@git/apps/tools/greeter") };
+    const files = withPattern("@git/apps/tools/{app}", artifact, { name: "absent" });
+    expect(() => read(files)).toThrow("no ArtifactGenerator creates absent");
+  });
+});
+
+test("of many broken Kustomizations, a warning shows three, starting with the release's own", () => {
+  const broken = (name: string) =>
+    kustomization(name, { sourceRef: { kind: "ExternalArtifact", name } });
+  const others = Array.from({ length: 20 }, (_, index) => broken(`other${index}`));
+  const root = projectWith({
+    "flux/sync.yaml": joined(...others),
+    "apps/tools/greeter/ks.yaml": broken("greeter"),
+    "flux/kustomization.yaml": "resources: [sync.yaml, ../apps/tools/greeter/ks.yaml]",
+  });
+  const [warning = "", ...more] = readApps(root, "apps").warnings;
+  expect(warning.match(/(?<=creates )\w+/g)).toEqual(["greeter", "other0", "other1"]);
+  expect([warning.split("\n").at(-1), more]).toEqual(["and 18 more", []]);
 });
 
 describe("a repository with two clusters", () => {

@@ -1,6 +1,7 @@
 /** A git repository with Flux manifests in `apps/` and a project in `talos/`. */
 import { join } from "node:path";
 import { stringify } from "yaml";
+import { readApps } from "../../../../../lib/config/apps/read.ts";
 import { git, project } from "../../../../support/project.ts";
 
 /** File contents by path. `undefined` omits a default file. */
@@ -57,4 +58,12 @@ export function fluxProject(files: Files = {}): string {
   });
   git(gitRoot, "init", "--quiet");
   return join(gitRoot, "talos");
+}
+
+/** Reads a project's apps, and throws the causes of whatever cannot be evaluated. */
+export function readEvaluatedApps(root: string) {
+  const apps = readApps(root, "apps");
+  const causes = new Set(apps.unevaluated.flatMap(({ causes }) => causes));
+  if (causes.size > 0) throw new Error([...causes].join("\n"));
+  return apps;
 }

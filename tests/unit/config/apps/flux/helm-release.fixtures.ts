@@ -1,7 +1,13 @@
 /** Shared by the unit and integration tests named helm-release.test.ts. */
 
-import { readApps } from "../../../../../lib/config/apps/read.ts";
-import { app, type Files, fluxProject, helmRelease, source } from "./fixtures.ts";
+import {
+  app,
+  type Files,
+  fluxProject,
+  helmRelease,
+  readEvaluatedApps,
+  source,
+} from "./fixtures.ts";
 
 export const helmReleasePath = `${app}/helmrelease.yaml`;
 export const kustomizationPath = `${app}/kustomization.yaml`;
@@ -9,7 +15,7 @@ export const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
 export const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
 
 export const read = (files: Files) =>
-  readApps(fluxProject({ [releaseFilePath]: releaseFileText, ...files }), "apps");
+  readEvaluatedApps(fluxProject({ [releaseFilePath]: releaseFileText, ...files }));
 export const readRelease = (files: Files) => read(files).releases[0];
 export const withSpec = (spec: object) => ({ [helmReleasePath]: helmRelease(spec) });
 export const withSource = (spec: object) => ({ "apps/tools/sources.yaml": source(spec) });

@@ -1,0 +1,79 @@
+/** Refuses a run that would install what cannot be evaluated (config/apps/unevaluated.ts). */
+
+import {
+  type Apps,
+  type FluxRelease,
+  releaseKeyOf,
+  type Unevaluated,
+} from "../config/apps/types.ts";
+import { listByFile, unevaluatedReleasesIn } from "../config/apps/unevaluated.ts";
+import { applyOverrides, type Finding, refusal } from "../rollout/model/finding.ts";
+import { createsCluster } from "../rollout/model/plan.ts";
+import { isNewCluster } from "../rollout/observe/observe.ts";
+import { planBootstrap } from "../rollout/plan/bootstrap.ts";
+import { allowedNamesOf, type PlanSources } from "../rollout/plan/sources.ts";
+import { edit } from "../rollout/stop/remedy.ts";
+import { UserError } from "../util/errors.ts";
+import type { ApiReader } from "./api.ts";
+import { needsCrds } from "./crds.ts";
+import { needsInstall, readHistory } from "./history.ts";
+import { type ObservedApps, pendingInstalls } from "./observe.ts";
+
+/**
+ * Lists the parts that a run needs. Nothing says which objects a part has, so they count as needed
+ * together with the release that they follow, or with any release that they precede.
+ *
+ * @param api - Undefined if no API server is reachable. The run then installs none of the parts.
+ */
+async function findNeededParts(
+  api: ApiReader | undefined,
+  stack: Pick<Apps, "releases" | "manifests" | "unevaluated">,
+  apps: ObservedApps,
+): Promise<Unevaluated[]> {
+  if (!api) return [];
+  const releases = unevaluatedReleasesIn(stack);
+  const absent = await Promise.all(releases.map((release) => isKnownAbsent(api, release)));
+  const installed = [...pendingInstalls(stack, apps), ...releases.filter((_, at) => absent[at])];
+  return stack.unevaluated.filter((part) =>
+    "release" in part
+      ? installed.map(releaseKeyOf).includes(releaseKeyOf(part.release))
+      : installed.some(({ lifecycle }) => lifecycle !== "crds"),
+  );
+}
+
+/** A failed read blocks nothing, because the run may be the repair of the API. */
+async function isKnownAbsent(api: ApiReader, release: FluxRelease): Promise<boolean> {
+  try {
+    if (release.lifecycle === "crds") return await needsCrds(api, release);
+    return needsInstall(await readHistory(api, release));
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return false;
+  }
+}
+
+/** Returns a refusal for each part that the run needs. A new cluster needs them all. */
+export async function checkUnevaluated(
+  api: ApiReader | undefined,
+  stack: Pick<Apps, "releases" | "manifests" | "unevaluated">,
+  apps: ObservedApps,
+  sources: PlanSources,
+): Promise<Finding[]> {
+  if (stack.unevaluated.length === 0) return [];
+  const work = {
+    isNewCluster: isNewCluster(sources.observed),
+    bootstrapsOn: planBootstrap(sources),
+  };
+  const needed = createsCluster(work) ? stack.unevaluated : await findNeededParts(api, stack, apps);
+  const refusals = listByFile(needed).map(({ file, subject, cause }) =>
+    refusal(
+      { check: "unevaluated-app", subject },
+      `this run has to install what ${file} takes from Flux's files, but cannot evaluate it: ${cause}`,
+      edit(
+        `Correct those files. If the cluster no longer needs that part, remove it from ${file}.`,
+      ),
+    ),
+  );
+  const allowed = { allow: allowedNamesOf(sources), allowedForRun: sources.allowedForRun };
+  return applyOverrides(refusals, allowed);
+}
