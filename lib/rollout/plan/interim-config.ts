@@ -1,5 +1,6 @@
 /** The configs that a node gets while it or the cluster does not run the declared versions yet. */
 
+import { withEtcdOf } from "../../machine-config/boot-settings.ts";
 import { componentsBehind, keepCommonSettings } from "../../machine-config/component-settings.ts";
 import { withImageSettings } from "../../machine-config/extensions.ts";
 import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
@@ -64,9 +65,12 @@ export function withoutEarlyAdditions(
 }
 
 /** Adds to a config the declared settings that come with the node's new image. */
-export const configWithImage = ({ node, imageBringsSettings }: Situation, config: string) =>
-  imageBringsSettings ? withImageSettings(config, node.machineConfig) : config;
+export function configWithImage({ node, machine, imageBringsSettings }: Situation, config: string) {
+  const { machineConfig, talosVersion } = node;
+  const withModules = imageBringsSettings ? withImageSettings(config, machineConfig) : config;
+  return withEtcdOf(withModules, machineConfig, machine.talosVersion, talosVersion);
+}
 
-/** Takes those settings out of a config that the node gets before its new image. */
+/** Takes the schematic's settings out of a config that the node gets before its new image. */
 export const configBeforeImage = ({ machine, imageBringsSettings }: Situation, config: string) =>
   imageBringsSettings ? withImageSettings(config, machine.active) : config;
