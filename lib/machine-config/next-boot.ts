@@ -19,6 +19,10 @@ export const isTimeSyncOff = (documents: Documents) =>
   readSetting(documents, "timeSyncDisabled") === true ||
   readSetting(documents, "timeSyncEnabled") === false;
 
+/** Whether etcd and the kubelet wait for the time at boot, however long that takes. */
+export const waitsForTime = (documents: Documents): boolean =>
+  !isTimeSyncOff(documents) && !/[1-9]/.test(String(readSetting(documents, "timeBootTimeout")));
+
 const timeSourcesOf = (documents: Documents) => stringsIn(readAll(documents, "timeSources"));
 
 const ntsServersOf = (documents: Documents) =>
@@ -50,8 +54,7 @@ export function settingsTestedByBoot(before: Documents, after: Documents): Setti
  * @param fromDhcp - The time servers that the node uses unless its config lists others.
  */
 export function needsDnsForTime(documents: Documents, fromDhcp: readonly string[]): boolean {
-  const hasTimeout = /[1-9]/.test(String(readSetting(documents, "timeBootTimeout")));
-  if (hasTimeout || isTimeSyncOff(documents)) return false;
+  if (!waitsForTime(documents)) return false;
   const staticNames = readAll(documents, "staticHostNames");
   const needsLookup = (server: string) =>
     !isIP(server) && !server.startsWith("/dev/") && !staticNames.includes(server);

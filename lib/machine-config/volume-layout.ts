@@ -74,7 +74,8 @@ export const wantedVolumesIn = memoize((config: string): readonly WantedVolume[]
 const waveOf = ({ id, partitionNumber = 0 }: WantedVolume) =>
   isSystemVolume(id) ? -1 : partitionNumber;
 
-const usesImageCache = (documents: Documents) =>
+/** Whether a node takes its images from a cache on its own disk. */
+export const usesImageCache = (documents: Documents) =>
   valueAt(readSetting(documents, "imageCache"), "localEnabled") === true ||
   readAll(documents, "imageSources").some((each) => valueAt(each, "local", "enabled") === true);
 

@@ -80,6 +80,23 @@ export function mayLowerEtcd(talosVersion: string, active: string, declared: str
   return !from || !to || minorOf(to) < minorOf(from);
 }
 
+/** Whether a version of etcd is more than one minor version after another. */
+export const skipsEtcdMinor = (from: string | undefined, to: string | undefined): boolean =>
+  from !== undefined && to !== undefined && minorOf(to) > minorOf(from) + 1;
+
+/** Whether only the format of etcd's data can tell if a node's declared etcd starts with that data. */
+export function mayMisfitEtcdData(
+  { talosVersion, active }: { readonly talosVersion: string; readonly active: string },
+  declared: { readonly talosVersion?: string; readonly machineConfig?: string },
+): boolean {
+  const { machineConfig = active } = declared;
+  const next = etcdVersionOf(declared.talosVersion ?? talosVersion, machineConfig);
+  return (
+    mayLowerEtcd(talosVersion, active, machineConfig) ||
+    skipsEtcdMinor(etcdVersionOf(talosVersion, active), next)
+  );
+}
+
 /** Whether a config leaves the version of etcd to Talos. */
 export const usesDefaultEtcd = (config: string) => !etcdImageIn(config);
 

@@ -8,6 +8,7 @@ import { imageIdOf } from "../model/node-state.ts";
 import { StopError } from "../stop/error.ts";
 import { readSystemState, waitForReboot } from "./await-reboot.ts";
 import type { ChangeTarget } from "./change-target.ts";
+import { recheckBoot } from "./check-boot.ts";
 import { applyConfig } from "./configure.ts";
 import type { Installation } from "./install-upgrade.ts";
 import type { Attempt } from "./pending-change.ts";
@@ -27,6 +28,7 @@ export async function sendChange(
 ): Promise<Installation | undefined> {
   const { target, change } = attempt;
   const recheckSafety = async () => {
+    await recheckBoot(context, attempt);
     await gates.recheck();
     attempt.hasBegun = true;
   };

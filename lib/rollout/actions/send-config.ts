@@ -4,7 +4,7 @@
  */
 
 import type { ApplyOptions } from "../../clients/talos/api.ts";
-import { changesBetween } from "../../machine-config/parse.ts";
+import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
@@ -158,9 +158,13 @@ export async function applyWithTry(
   );
   await sleep(context, 2 * settleSeconds);
 
+  // What the node's latest answer has shown. A node that does not answer again has been cut off.
+  let lastRead: string | undefined;
   const confirm = async () => {
-    if (!(await isActive(context, node, config)))
-      throw new RetryableError("it has its previous config");
+    lastRead = undefined;
+    const { active } = await context.talos.configs(node.address);
+    lastRead = describeMismatch(active, previous, config);
+    if (lastRead) throw new RetryableError(lastRead);
     await sendConfigOnce(context, node, config, { mode: "no-reboot" });
   };
   const what = `${nameOf(node)} to answer with the new config`;
@@ -170,11 +174,19 @@ export async function applyWithTry(
 
   const fact = answer
     ? `it did not acknowledge the new config (${answer.message})`
-    : "it was unreachable with the new config";
+    : (lastRead ?? "it was unreachable with the new config");
   const stop: Stop = { code: "config-reverted", nodes: [node], facts: [fact] };
-  const rules = describeNewTalosRules(node, previous, config);
+  const rules = !lastRead && describeNewTalosRules(node, previous, config);
   if (!rules) return { stop };
   return { stop: { ...stop, facts: [fact, rules], remedies: [{ action: "open-port" }] } };
+}
+
+/** Says where a node's active config differs from the one that it was sent. Undefined if nowhere. */
+function describeMismatch(active: string, previous: string, sent: string): string | undefined {
+  const paths = changedPathsOf(changesBetween(active, sent)).join(", ");
+  if (!paths) return undefined;
+  const kept = changesBetween(active, previous).length === 0 ? "kept its previous" : "another";
+  return `it answered, but has ${kept} value of ${paths}. Its Talos may drop the new value`;
 }
 
 function waitForTryToEnd(context: Context, node: NodeRef, config: string, seconds: number) {

@@ -6,12 +6,13 @@ import { blamesDependency } from "../../clients/talos/logs.ts";
 import { findFailedVolumes } from "../../machine-config/os-settings.ts";
 import { oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
-import type { Condition } from "../model/conditions.ts";
+import { type Condition, probeNames } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { orUnknown } from "../model/wait.ts";
 import { controllerConditions, keepsFailing } from "./controllers.ts";
+import { mentionsTimeSync } from "./etcd-rules.ts";
 
 const maxErrorLength = 500;
 
@@ -41,7 +42,10 @@ export async function explainNode(
     .map(({ subject, error = "" }) => ({ component: subject.part ?? "", error }));
   const shown = quoted.filter(({ error }) => error).map(({ subject }) => subject.part);
   const ofVolumes = findFailedVolumes(status).map(({ id, error }) => ({ component: id, error }));
-  const errors = [...ofVolumes, ...components, ...ofControllers].filter(
+  const awaitsTime = components.some(({ error }) => mentionsTimeSync(error));
+  const timeError = awaitsTime ? await orUnknown(talos.timeServerError(address)) : undefined;
+  const ofTime = timeError ? [{ component: probeNames.TimeServerAnswers, error: timeError }] : [];
+  const errors = [...ofTime, ...ofVolumes, ...components, ...ofControllers].filter(
     ({ component }) => !shown.includes(component),
   );
   // Without the node's config, its secrets could not be hidden.

@@ -4,6 +4,7 @@ import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { effectiveChanges } from "../../machine-config/impact.ts";
 import { isWithin, overlaps } from "../../machine-config/lookup.ts";
 import type { SettingChange } from "../../machine-config/parse.ts";
+import { editsPulls } from "../../machine-config/registry-edits.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
 import { isMapping } from "../../util/values.ts";
 import type { Obstacle, RolloutChange } from "../model/baseline.ts";
@@ -22,18 +23,6 @@ const clusterSettings: readonly SettingName[] = [
   "proxy",
   "coreDns",
   "manifests",
-];
-
-/** The settings that decide whether a node can pull an image. */
-const pullSettings: readonly SettingName[] = [
-  "registries",
-  "registryMirrors",
-  "registryAuth",
-  "imageSources",
-  "trustedRoots",
-  "environment",
-  "nameservers",
-  "staticHostNames",
 ];
 
 /** The kubelet's default for `maxPods`. */
@@ -73,7 +62,7 @@ export function describeTests(
     leaves.some(({ path }) => names.some((name) => overlaps(path, name)));
   const mayRemove: Obstacle[] = [];
   if (leaves.some(raisesMaxPods)) mayRemove.push("no-room");
-  if (touches(pullSettings)) mayRemove.push("no-image");
+  if (editsPulls(active, config)) mayRemove.push("no-image");
   if (touches(["admissionControl"])) mayRemove.push("refused");
   return {
     toTest: set.filter((_, index) => !isShared[index]),

@@ -1,12 +1,14 @@
 /**
- * Tests an edit of a registry's settings, by pulling an image that the cluster uses from that
- * registry. The other probes pull only from registry.k8s.io.
+ * Tests an edit that decides pulls, such as one of a mirror, a name server or a proxy, by pulling an
+ * image that the cluster uses from each registry that the edit touches. The other probes pull only
+ * from registry.k8s.io.
  */
 
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import {
   configuresRegistry,
   findTouchedRegistries,
+  isSetUpBy,
   registryOf,
 } from "../../machine-config/registry-edits.ts";
 import { RetryableError } from "../../util/errors.ts";
@@ -30,7 +32,7 @@ const limits = { registries: 8, imagesPerRegistry: 3 };
 
 /**
  * Selects the images that a node has to pull after an edit: one from each registry that the edit
- * touches. A registry that already fails only has to work if the new config has settings for it.
+ * touches. A registry that already fails only has to work if the edit sets it up.
  */
 export async function selectAppImages(
   context: Context,
@@ -49,10 +51,13 @@ export async function selectAppImages(
 
   // One pull follows the other, so that the test needs room for only one pod.
   const selected: AppImage[] = [];
+  // Wait in vain only once: the fault may be the node's, and the edit its repair.
+  let mayWait = true;
   for (const [registry, candidates] of touched) {
-    const isRequired = isNamed(registry) > 0;
-    const mayBeAway = !isRequired && !configuresRegistry(active, registry);
+    const isRequired = isSetUpBy(active, config, registry);
+    const mayBeAway: boolean = mayWait && !isRequired && !configuresRegistry(active, registry);
     const { image, outcome } = await findPullable(context, node, candidates, mayBeAway);
+    if (mayBeAway && mayClear(outcome)) mayWait = false;
     const mayWork = outcome.kind !== "refused" && !isGone(outcome);
     if (outcome.kind === "passed" || (isRequired && mayWork)) selected.push(image);
     else warnOfUntested(context, node, image, outcome);
@@ -84,6 +89,9 @@ function listAppImages(pods: readonly Pod[], node: NodeRef): AppImage[] {
 const isGone = (outcome: Outcome) =>
   outcome.kind === "failed" && /not found|manifest unknown/i.test(outcome.error ?? "");
 
+const mayClear = (outcome: Outcome) =>
+  ["failed", "unanswered", "overdue"].includes(outcome.kind) && !isGone(outcome);
+
 /**
  * Tries a registry's images, until the result of one says something about the registry.
  *
@@ -99,8 +107,7 @@ async function findPullable(
   let outcome = passed as Outcome;
   await waitUpTo(context, mayBeAway ? pullSeconds : 0, `a pull of ${image.image}`, async () => {
     outcome = await pull(context, node, image);
-    const mayClear = ["failed", "unanswered", "overdue"].includes(outcome.kind) && !isGone(outcome);
-    if (mayClear) throw new RetryableError("the registry may be down");
+    if (mayClear(outcome)) throw new RetryableError("the registry may be down");
   });
   const triesNext = others.length > 0 && (outcome.kind === "refused" || isGone(outcome));
   return triesNext ? findPullable(context, node, others, mayBeAway) : { image, outcome };

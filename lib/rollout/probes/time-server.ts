@@ -6,6 +6,7 @@ import type { NodeRef } from "../model/declared.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { anyApiServer, getNode, isNodeReady } from "../observe/kubernetes.ts";
+import { noTimeServer } from "../observe/time.ts";
 import { ntsCheck, runChecks } from "./checks.ts";
 import { failed, type Outcome, passed } from "./result.ts";
 
@@ -25,7 +26,7 @@ export async function probeTimeServer(
   ]);
   if (error instanceof RetryableError)
     return { kind: "unanswered", message: `its time server could not be tested: ${error.message}` };
-  const message = "it reaches no time server, which it would wait for at its next boot";
+  const message = `${noTimeServer}, which it would wait for at its next boot`;
   return error === undefined ? (ntsFailure ?? passed) : failed("NoTime", message, error);
 }
 

@@ -1,21 +1,11 @@
-/** Refuses an image or a reboot after which a node's extensions would not work. */
+/** Refuses an image with which a node's extensions would not work. */
 
-import {
-  extensionsIn,
-  findMixedNvidiaBranches,
-  withImageSettings,
-} from "../../machine-config/extensions.ts";
+import { extensionsIn, findMixedNvidiaBranches } from "../../machine-config/extensions.ts";
 import { mayDriveNetworkCard } from "../../machine-config/image-traits.ts";
 import { oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
-import { adviseOnExtensions } from "../health/extension-advice.ts";
-import { quoteFault } from "../health/facts.ts";
-import { withoutAllowed } from "../health/faults.ts";
-import { isWaitingExtension } from "../model/conditions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { missingDocumentConditions } from "../observe/extensions.ts";
-import { type ConfiguredNode, isObservedBroken } from "../observe/observe.ts";
 import { edit } from "../stop/remedy.ts";
 
 /** Refuses a new image whose NVIDIA extensions cannot work together. */
@@ -48,44 +38,4 @@ export function checkLostExtensions({ schematic }: NodeSpec, booted: string): Fi
   const message = `its network card may need ${show(ofNetwork)}, which only its boot medium has`;
   const advice = edit("Add that to the extensions in the node's schematic.");
   return [notice, refusal("network-extension", message, advice)];
-}
-
-/**
- * Refuses to reboot a node whose extension waits, unless the edit may end that wait. The boot would
- * not end, so the node would fail its verification, and Talos would take an upgrade back.
- */
-export function checkBootEnds(
-  node: NodeSpec,
-  { active, schematicId, details }: ConfiguredNode,
-  allow: readonly string[],
-): Finding[] {
-  const waiting = withoutAllowed(details?.conditions?.filter(isWaitingExtension) ?? [], allow);
-  const [fault] = waiting;
-  if (!fault || schematicId !== node.schematicId) return [];
-  if (withImageSettings(active, node.machineConfig) !== active) return [];
-  const message = `its next boot would not end: ${quoteFault(fault, [active])}`;
-  return [refusal("unfinished-boot", message, ...adviseOnExtensions(waiting))];
-}
-
-/**
- * Refuses a plain reboot of a working node whose extension waits for a document. The node would fail
- * its verification, and stay cordoned. A reboot may end any other wait, such as that for a device.
- */
-export function checkDocumentsExist(
-  node: NodeSpec,
-  machine: ConfiguredNode,
-  allow: readonly string[],
-): Finding[] {
-  if (isObservedBroken(machine)) return [];
-  const waiting = withoutAllowed(
-    machine.details?.conditions?.filter(isWaitingExtension) ?? [],
-    allow,
-  );
-  return missingDocumentConditions(node, waiting, machine.active).map(({ message }) =>
-    refusal(
-      "unfinished-boot",
-      `its next boot would not end: ${message}`,
-      ...adviseOnExtensions(waiting),
-    ),
-  );
 }

@@ -13,6 +13,7 @@ import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-co
 import { Network } from "./network.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
+import { Time } from "./time.ts";
 import { Volumes } from "./volumes.ts";
 
 /** A `crashingExtension` that is never seen running. */
@@ -182,6 +183,7 @@ export class Machine {
   /** What its `harm` has broken by now. A reboot heals that for a moment. */
   readonly damage: Lagging<Harm["breaks"] | undefined>;
   readonly extensions: Extensions;
+  readonly time: Time;
   /** The maker of its graphics card, if it has one. */
   card: Card | undefined;
   /** Whether a device plugin offers that card as a resource. Pods may also use /dev/dri or DRA. */
@@ -219,6 +221,7 @@ export class Machine {
     this.volumes = new Volumes(cluster, this.disks);
     this.controllers = new Controllers(cluster, this);
     this.extensions = new Extensions(cluster, this);
+    this.time = new Time(cluster, this);
     this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
     this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
     this.damage = lagging<Harm["breaks"] | undefined>(undefined);
@@ -334,7 +337,8 @@ export class Machine {
   }
 
   get etcdCrashes(): boolean {
-    return this.faults.has("etcdDown") || this.lacksNodeIp || !!this.etcdConfig?.breaks.etcd;
+    const cannotStart = this.lacksNodeIp || this.time.isAwaited || !!this.etcdConfig?.breaks.etcd;
+    return this.faults.has("etcdDown") || cannotStart;
   }
 
   /** Whether a node's entry with this address means this machine. */
@@ -455,6 +459,7 @@ export class Machine {
 
     this.mtu = this.configuredMtu ?? this.mtu;
     this.network.reconcile();
+    this.time.reconcile();
     this.controllers.reconcile();
     this.extensions.reconcile();
     this.#reconcileDamage();
@@ -467,6 +472,7 @@ export class Machine {
     const refusesKernel = config?.changesKernelDefaults && this.bootConfig?.changesKernelDefaults;
     const isKubeletDown =
       this.faults.has("kubeletDown") ||
+      this.time.isAwaited ||
       refusesKernel ||
       !hasAddress ||
       this.damage.value === "kubelet";
@@ -691,6 +697,7 @@ export class Machine {
     this.bootConfig = this.persisted;
     this.reportsPersisted = false;
     this.extensions.boot();
+    this.time.boot();
 
     if (!this.active) this.#enter("maintenance");
     else if (this.active.breaks.boot || this.volumes.holdsBoot) this.#enter("booting");

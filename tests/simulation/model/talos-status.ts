@@ -51,7 +51,8 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   // Since Talos 1.15, a boot ends without etcd.
   const lacksEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
   const awaitsEtcd = lacksEtcd && !machine.hasEtcdControllers;
-  return { stage: awaitsEtcd || machine.extensions.holdsBoot ? "booting" : stage, unmetConditions };
+  const isHeld = awaitsEtcd || machine.extensions.holdsBoot || machine.time.isAwaited;
+  return { stage: isHeld ? "booting" : stage, unmetConditions };
 }
 
 const failsToInstall = ({ faults, hasGivenUpInstalling }: Machine) =>
@@ -78,6 +79,7 @@ export function servicesOf(machine: Machine, cluster: Cluster): Service[] {
       state: kubelet.value ? "Running" : "Waiting",
       healthy: kubelet.value,
       ...(!kubelet.value && machine.active?.breaks.kubelet && { lastEvent: kubeletExit }),
+      ...(machine.time.isAwaited && { lastEvent: etcdErrors.clock }),
     },
     {
       name: "etcd",
@@ -141,8 +143,8 @@ function extensionStartOf({ crashingExtension, bootedAt }: Machine, now: number)
   return now - startedAt < runSeconds ? startedAt : undefined;
 }
 
-const awaitsTime = ({ faults, etcdDownCause }: Machine) =>
-  faults.has("etcdDown") && etcdDownCause === "clock";
+const awaitsTime = ({ faults, etcdDownCause, time }: Machine) =>
+  time.isAwaited || (faults.has("etcdDown") && etcdDownCause === "clock");
 
 function etcdStateOf({ etcd, etcdData, faults, etcdConfig }: Machine): string {
   if (etcd.value) return "Running";
@@ -201,6 +203,7 @@ export function errorsOf(machine: Machine): ComponentError[] {
   const { faults, isControlPlane, runsServices } = machine;
   const injected = [
     !machine.hasChosenNodeIp && { component: "node IP", error: "no suitable node IP found" },
+    machine.time.isAwaited && { component: "kubelet", error: `Waiting: ${etcdErrors.clock}` },
     faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
     isControlPlane &&
       faults.has("etcdDown") && { component: "etcd", error: etcdErrors[machine.etcdDownCause] },

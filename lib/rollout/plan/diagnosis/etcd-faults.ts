@@ -15,7 +15,7 @@ import {
   type ObservedMember,
 } from "../../observe/symptoms.ts";
 import { bringBack, runbook } from "../../stop/catalog.ts";
-import { type Remedy, repair } from "../../stop/remedy.ts";
+import { edit, type Remedy, repair } from "../../stop/remedy.ts";
 import { adviseOnCorruption, adviseReplacement, adviseRestore } from "./lost-data.ts";
 
 /** The advice for a node whose `/var` is full. */
@@ -32,7 +32,7 @@ export const switchOnUndeclared = repair(
 
 /**
  * Describes each state in which a member does not vote, with the advice that erases nothing.
- * `nodes` lists the members in that state, and `address` is that of the first.
+ * `nodes` lists the members in that state, and `address` and `cause` are those of the first.
  */
 const faults = {
   silent: (nodes) => warning(`there is no answer from ${nodes}`),
@@ -57,15 +57,15 @@ const faults = {
       { action: "fix" },
       restartEtcd(address),
     ),
-  "awaits time": (nodes, address) =>
+  "awaits time": (nodes, _, cause) =>
     warning(
-      `etcd waits for time sync on ${nodes}`,
-      repair(
-        "If that lasts, check that the nodes can resolve and reach their time server: " +
-          `talosctl -n ${address} time.`,
-      ),
+      `etcd waits for time sync on ${nodes}${cause ? ` (${cause})` : ""}`,
+      repair("If that lasts, let the nodes resolve and reach their time server."),
+      edit("List a time server that works in a TimeSyncConfig."),
     ),
-} satisfies Partial<Record<MemberState, (nodes: string, address: string) => Finding>>;
+} satisfies Partial<
+  Record<MemberState, (nodes: string, address: string, cause?: string) => Finding>
+>;
 
 type FaultState = keyof typeof faults;
 
@@ -80,9 +80,10 @@ const restartEtcd = (address: string) =>
   );
 
 function describeFaults(members: readonly ObservedMember[]): Finding[] {
-  return [...Map.groupBy(members, ({ state }) => state as FaultState)].map(([state, alike]) =>
-    faults[state](hostnamesOf(alike).join(", "), (alike[0] as ObservedMember).address),
-  );
+  return [...Map.groupBy(members, ({ state }) => state as FaultState)].map(([state, alike]) => {
+    const { address, cause } = alike[0] as ObservedMember;
+    return faults[state](hostnamesOf(alike).join(", "), address, cause);
+  });
 }
 
 /**
