@@ -1,15 +1,18 @@
 /** Says what a node has to show after its change (change.ts) or a rollback, and how soon. */
 
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import { RetryableError } from "../../util/errors.ts";
 import type { Gates } from "../gates/gates.ts";
 import { onlyUndoes } from "../halt/reverts.ts";
 import type { Baseline } from "../model/baseline.ts";
 import { configsOf } from "../model/change.ts";
 import { isBroken } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
-import { declaredMetadataOf, nameOf } from "../model/declared.ts";
+import { declaredMetadataOf, hostnamesOf, nameOf } from "../model/declared.ts";
 import { newNodeHealth } from "../model/health-snapshot.ts";
-import { waitFor } from "../model/wait.ts";
+import { waitFor, waitUpTo } from "../model/wait.ts";
+import { findQuorumAwaitingTime, readLocalEtcd } from "../observe/etcd.ts";
+import { etcdSatisfies } from "../observe/etcd-rules.ts";
 import { hasRegistered } from "../observe/kubernetes.ts";
 import { hasJoined } from "../observe/observe.ts";
 import { findInKubernetes } from "../observe/read-node.ts";
@@ -94,6 +97,11 @@ export async function verifyChange(
   }
 
   const laterRepairs = isRollback ? undefined : target.otherRepairs;
+  if (!isRollback && (await awaitsQuorum(context, attempt))) {
+    await verifyConfig(context, node, config, changedOsSettings(observedNode.active, config));
+    context.log(`${node.hostname} will be checked once the other members have the time too`);
+    return "postponed";
+  }
   const isUndo = baseline && rolloutChange && onlyUndoes(baseline, rolloutChange);
   const expected: Expectation = {
     config,
@@ -121,6 +129,25 @@ export async function verifyChange(
   };
   const timing = isRollback ? rollbackTimingOf(attempt, baseline) : timingOf(attempt);
   return verifyNode(context, node, expected, timing, { ...listener, beforeWrite: confirmLease });
+}
+
+/**
+ * Whether a member has got the time, and cannot pass until the members that are repaired next have
+ * got it too, because etcd has no quorum without them.
+ */
+async function awaitsQuorum(context: Context, { target }: Attempt): Promise<boolean> {
+  const { node, situation, otherRepairs } = target;
+  if (situation !== "api-down" || !otherRepairs) return false;
+  const others = hostnamesOf(await findQuorumAwaitingTime(context)).filter(
+    (hostname) => hostname !== node.hostname,
+  );
+  if (!others.some((hostname) => otherRepairs.next.includes(hostname))) return false;
+  const seconds = context.cluster.nodeTimeoutSeconds / 2;
+  const hasStarted = await waitUpTo(context, seconds, `etcd on ${nameOf(node)}`, async () => {
+    const etcd = await readLocalEtcd(context, node);
+    if (!etcdSatisfies(etcd, "is running")) throw new RetryableError(`its state is ${etcd.state}`);
+  });
+  return hasStarted && (await findQuorumAwaitingTime(context)).length > 0;
 }
 
 /** Whether a node has joined the cluster. If not, only its config and image can be verified. */

@@ -8,7 +8,14 @@ import { type Condition, condition, type Fault, requestFailed } from "../model/c
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { type EtcdState, etcdSatisfies, etcdStateOf, serviceIn } from "./etcd-rules.ts";
+import {
+  awaitsTime,
+  type EtcdState,
+  etcdSatisfies,
+  etcdStateOf,
+  findMissingQuorum,
+  serviceIn,
+} from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>
@@ -75,6 +82,16 @@ export async function readLocalEtcd(
   const service = serviceIn(await talos.services(address), "etcd");
   const membership = service.state === "Running" ? undefined : await talos.etcdMembership(address);
   return { ...service, state: etcdStateOf(service, membership) };
+}
+
+/** Lists the control plane nodes that wait for the time, if etcd has no quorum without them. */
+export async function findQuorumAwaitingTime(context: ReadContext): Promise<NodeRef[]> {
+  const { talos, cluster } = context;
+  const waits = async ({ address }: NodeRef) =>
+    awaitsTime(serviceIn((await orUnknown(talos.services(address))) ?? [], "etcd"));
+  const answers = await Promise.all(cluster.controlPlane.map(waits));
+  const waiting = cluster.controlPlane.filter((_, index) => answers[index]);
+  return findMissingQuorum(cluster.controlPlane, (node) => waiting.includes(node));
 }
 
 /**

@@ -14,9 +14,15 @@ import type { Situation, Stage } from "./task.ts";
  *
  * - Before an upgrade, if the node's present servers do not answer. Otherwise the image comes first.
  * - Before the rest of an edit that reboots, unless that edit is a repair, which may only work whole.
+ *
+ * @param planStages - Lists a node's stages without regard to the time.
  */
-export function withTimeFirst(situation: Situation, stages: readonly Stage[]): readonly Stage[] {
+export function withTimeFirst(
+  situation: Situation,
+  planStages: (situation: Situation) => Stage[],
+): Stage[] {
   const { node, machine, kubeNode } = situation;
+  const stages = planStages(situation);
   const configBefore = (index: number) => stages[index - 1]?.config ?? machine.active;
   const reboots = (from: string, to: string) =>
     findReasonsInEdit(situation, { from, to, talosVersion: machine.talosVersion }).length > 0;
@@ -34,15 +40,9 @@ export function withTimeFirst(situation: Situation, stages: readonly Stage[]): r
       : !isUnverified(kubeNode) && !isObservedBroken(machine) && !reboots(from, config);
   if (!comesFirst || changesBetween(from, config).length === 0) return stages;
 
-  const result = [
-    ...stages.slice(0, index),
-    { type: "config", phase: stage.phase, config } as const,
-  ];
-  for (const later of stages.slice(index)) {
-    const next = { ...later, config: withTimeOf(later.config, config) };
-    const previous = (result.at(-1) as Stage).config;
-    if (next.type !== "config" || changesBetween(previous, next.config).length > 0)
-      result.push(next);
-  }
-  return result;
+  // Plan the rest as the node's step will, once the node has that config.
+  const { phase } = stage;
+  const isPastRepairs = phase !== "repair";
+  const rest = planStages({ ...situation, machine: { ...machine, active: config }, isPastRepairs });
+  return [...stages.slice(0, index), { type: "config", phase, config }, ...rest];
 }

@@ -60,3 +60,28 @@ test("the test pod uses the app's pull secrets", async () => {
   sim.stack.patch({ machine: { registries: { mirrors } } });
   await converge(sim);
 });
+
+const nameServer = { machine: { network: { nameservers: ["198.51.100.53"] } } };
+
+test.each([
+  ["a name server", nameServer],
+  [
+    "a proxy",
+    { machine: { env: { https_proxy: "http://198.51.100.53", no_proxy: "192.0.2.0/24" } } },
+  ],
+])("%s that does not know an app's registry is rolled back", async (_, patch) => {
+  const { sim, probePods } = await withApp();
+  probePods.registryError = (machine, pulled) =>
+    pulled === image && has(machine, "198.51.100.53") ? "no such host" : undefined;
+  sim.stack.patch(patch);
+  expectFailed(await sim.up(), ["rolled-back", `it cannot pull ${image}`]);
+});
+
+test("a new name server need not revive a registry that has a login", async () => {
+  const { sim, probePods } = await withApp();
+  sim.stack.patch(login("rotated"));
+  await converge(sim);
+  probePods.registryError = (_, pulled) => (pulled === image ? "connection refused" : undefined);
+  sim.stack.patch(nameServer);
+  await converge(sim);
+});

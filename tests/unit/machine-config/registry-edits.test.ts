@@ -26,6 +26,9 @@ test.each([
   ["a mirror for everything", mirror("*", "other.example"), all],
   ["a trusted root", document("TrustedRootsConfig", "own", { certificates: "a" }), all],
   ["a login in containerd's config", cri('[registry.configs."quay.io".auth]'), ["quay.io"]],
+  ["a name server", document("ResolverConfig", "", { nameservers: [{ address: "a" }] }), all],
+  ["a proxy", document("EnvironmentConfig", "", { variables: { HTTPS_PROXY: "a" } }), all],
+  ["another variable", document("EnvironmentConfig", "", { variables: { DEBUG: "a" } }), []],
   ["another setting of containerd", cri("discard_unpacked_layers = false"), []],
 ])("%s touches the right registries", (_, added, touched) => {
   const active = mirror("ghcr.io", "cache.example");

@@ -56,3 +56,15 @@ test.each<[EtcdMembership, string, EtcdRule[]]>([
 ])("with the membership %j, an etcd that is %s satisfies %j", (membership, state, expected) => {
   expect(rulesMetBy(state, membership)).toEqual(expected);
 });
+
+test.each([undefined, { phase: "member" }])(
+  "an etcd that waits for the time is out of the quorum, with the membership %j",
+  (membership) => {
+    const lastEvent = 'Waiting for service "cri" to be "up", time sync, network';
+    const service = { name: "etcd", state: "Waiting", healthy: false, lastEvent };
+    const state = etcdStateOf(service, membership);
+    expect(rules.filter((rule) => etcdSatisfies({ state }, rule))).toEqual([
+      "is out of the quorum",
+    ]);
+  },
+);
