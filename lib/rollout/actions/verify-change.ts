@@ -96,12 +96,9 @@ export async function verifyChange(
     return "passed";
   }
 
+  if (await awaitsQuorum(context, attempt)) return "postponed";
+
   const laterRepairs = isRollback ? undefined : target.otherRepairs;
-  if (!isRollback && (await awaitsQuorum(context, attempt))) {
-    await verifyConfig(context, node, config, changedOsSettings(observedNode.active, config));
-    context.log(`${node.hostname} will be checked once the other members have the time too`);
-    return "postponed";
-  }
   const isUndo = baseline && rolloutChange && onlyUndoes(baseline, rolloutChange);
   const expected: Expectation = {
     config,
@@ -147,7 +144,9 @@ async function awaitsQuorum(context: Context, { target }: Attempt): Promise<bool
     const etcd = await readLocalEtcd(context, node);
     if (!etcdSatisfies(etcd, "is running")) throw new RetryableError(`its state is ${etcd.state}`);
   });
-  return hasStarted && (await findQuorumAwaitingTime(context)).length > 0;
+  if (!hasStarted || (await findQuorumAwaitingTime(context)).length === 0) return false;
+  context.log(`${node.hostname} will be checked once the other members have the time too`);
+  return true;
 }
 
 /** Whether a node has joined the cluster. If not, only its config and image can be verified. */
