@@ -90,12 +90,7 @@ export async function verifyChange(
   const { node, observedNode } = target;
   const isRollback = after === "rollback";
   const config = (!isRollback && configsOf(change).at(-1)) || observedNode.active;
-  if (!(await isInCluster(context, attempt))) {
-    if (configsOf(change).length > 0)
-      await verifyConfig(context, node, config, changedOsSettings(observedNode.active, config));
-    return "passed";
-  }
-
+  if (!(await isInCluster(context, attempt))) return verifyOutsideCluster(context, attempt, config);
   if (await awaitsQuorum(context, attempt)) return "postponed";
 
   const laterRepairs = isRollback ? undefined : target.otherRepairs;
@@ -126,6 +121,14 @@ export async function verifyChange(
   };
   const timing = isRollback ? rollbackTimingOf(attempt, baseline) : timingOf(attempt);
   return verifyNode(context, node, expected, timing, { ...listener, beforeWrite: confirmLease });
+}
+
+/** Checks that the config has taken effect on a node that has not joined, if the change has one. */
+async function verifyOutsideCluster(context: Context, { target, change }: Attempt, config: string) {
+  const { node, observedNode } = target;
+  if (configsOf(change).length > 0)
+    await verifyConfig(context, node, config, changedOsSettings(observedNode.active, config));
+  return "passed" as const;
 }
 
 /**
