@@ -9,14 +9,20 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
 import { type Condition, retryUnlessMet } from "../model/conditions.ts";
 import { type Context, rememberDisruption } from "../model/context.ts";
-import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
+import {
+  hostnamesOf,
+  isControlPlane,
+  type NodeRef,
+  nameOf,
+  sortByHostname,
+} from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, waitFor } from "../model/wait.ts";
 import { explainNode, explainNodes } from "../observe/causes.ts";
-import { holdsEtcdData, readMembership } from "../observe/etcd.ts";
+import { findMembersAwaitingTime, holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
-import { StopError } from "../stop/error.ts";
+import { StopError, TimeoutError } from "../stop/error.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**
@@ -80,7 +86,18 @@ function findNodeWithEtcdData(
     code: "etcd-data-unknown",
     explain: () => explainNodes(context, controlPlane),
     remedies: (unmet) => (unmet.some(mayNeedOtherConfig) ? [{ action: "fix" }] : []),
+  }).catch(async (error) => {
+    throw error instanceof TimeoutError ? await explainWaitForTime(context, error) : error;
   });
+}
+
+/** Corrects the error of that wait if its nodes do answer, and their etcd only waits for the time. */
+async function explainWaitForTime(context: Context, error: TimeoutError): Promise<TimeoutError> {
+  const { nodes = [], waited } = error.stop;
+  const waiting = hostnamesOf(await findMembersAwaitingTime(context));
+  if (nodes.length === 0 || nodes.some(({ hostname }) => !waiting.includes(hostname))) return error;
+  const forEtcd = waited && { ...waited, what: "etcd to start" };
+  return new TimeoutError({ ...error.stop, code: "etcd-not-starting", waited: forEtcd });
 }
 
 /**

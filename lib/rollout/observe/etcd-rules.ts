@@ -17,13 +17,13 @@ import type { NodeRef } from "../model/declared.ts";
  * - `not ready`: nothing is certain, not even that its disk is mounted. It satisfies no rule.
  * - `joining`: its disk is mounted. If that is empty, the node waits for a cluster or a bootstrap.
  * - `starting`: its disk is mounted, and it belongs to a cluster, but its process does not run now.
- * - `awaits time`: Talos does not start it until the clock is synchronized.
+ * - `waiting for the time`: Talos does not start it until the clock is synchronized.
  * - `running`: its process runs.
  * - `stopped`: its process has ended, or it has left the cluster.
  * - `skipped`: Talos has not tried to start it.
  */
 export type EtcdState =
-  "not ready" | "joining" | "starting" | "awaits time" | "running" | "stopped" | "skipped";
+  "not ready" | "joining" | "starting" | "waiting for the time" | "running" | "stopped" | "skipped";
 
 /** Whether the state or the error that Talos reports for a service is a wait for the time. */
 export const mentionsTimeSync = (text = "") => /Waiting for .*time sync/.test(text);
@@ -40,7 +40,7 @@ export const awaitsTime = ({ state, lastEvent }: Service) =>
 export function etcdStateOf(service: Service, membership?: EtcdMembership): EtcdState {
   const { state } = service;
   if (state === "Running") return "running";
-  if (awaitsTime(service)) return "awaits time";
+  if (awaitsTime(service)) return "waiting for the time";
   const hasEnded = state === "Failed" || state === "Finished";
   switch (membership?.phase) {
     case undefined:
@@ -82,7 +82,7 @@ const statesByRule = {
    * unhealthy. This is not the opposite of "is running": the quorum may need an etcd that is still
    * starting. One that waits for the time may wait for ever, and a new config may be its only cure.
    */
-  "is out of the quorum": ["stopped", "skipped", "awaits time"],
+  "is out of the quorum": ["stopped", "skipped", "waiting for the time"],
   /**
    * etcd can be asked for its members and its leader. Talos's health check is not required, because
    * it fails without quorum, and lags and flaps under load.

@@ -84,14 +84,18 @@ export async function readLocalEtcd(
   return { ...service, state: etcdStateOf(service, membership) };
 }
 
-/** Lists the control plane nodes that wait for the time, if etcd has no quorum without them. */
-export async function findQuorumAwaitingTime(context: ReadContext): Promise<NodeRef[]> {
-  const { talos, cluster } = context;
+/** Lists the control plane nodes that report that their etcd waits for the time. */
+export async function findMembersAwaitingTime({ talos, cluster }: ReadContext): Promise<NodeRef[]> {
   const waits = async ({ address }: NodeRef) =>
     awaitsTime(serviceIn((await orUnknown(talos.services(address))) ?? [], "etcd"));
   const answers = await Promise.all(cluster.controlPlane.map(waits));
-  const waiting = cluster.controlPlane.filter((_, index) => answers[index]);
-  return findMissingQuorum(cluster.controlPlane, (node) => waiting.includes(node));
+  return cluster.controlPlane.filter((_, index) => answers[index]);
+}
+
+/** Like `findMembersAwaitingTime`, but empty unless etcd has no quorum without those nodes. */
+export async function findQuorumAwaitingTime(context: ReadContext): Promise<NodeRef[]> {
+  const waiting = await findMembersAwaitingTime(context);
+  return findMissingQuorum(context.cluster.controlPlane, (node) => waiting.includes(node));
 }
 
 /**

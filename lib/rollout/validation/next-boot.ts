@@ -57,7 +57,7 @@ const bootProbes: Partial<Record<ProbeType, BootProbe>> = {
     remedies: [
       repair("Bring the time server back."),
       edit(
-        "List a time server that works in a TimeSyncConfig, or set its bootTimeout, after which a " +
+        "If it is gone, list another in a TimeSyncConfig, or set its bootTimeout, after which a " +
           "node boots without the time. That edit can be in the same run.",
       ),
     ],

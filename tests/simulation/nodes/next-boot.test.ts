@@ -178,7 +178,9 @@ describe.each(["v1.14.1", "v1.15.0"])(
     test("stop a bring-up, which names the server, and ends with another one", async () => {
       const stack = { talosVersion: version };
       const sim = new Simulation({ controlPlane: 3, stack, patches: [time(deadServer)] });
-      expectFailed(await sim.up(), `NTP server "${deadServer}"`);
+      const run = await sim.up();
+      expectFailed(run, `NTP server "${deadServer}"`);
+      expect(run.error).not.toContain("does not answer");
       sim.stack.patch(time(newServer));
       await converge(sim);
     });
