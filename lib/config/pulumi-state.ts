@@ -7,6 +7,7 @@ interface StateResource {
   readonly urn: string;
   readonly type: string;
   readonly inputs?: object;
+  readonly outputs?: Readonly<Record<string, unknown>>;
   readonly protect?: boolean;
   /** Whether the stack only reads it. */
   readonly external?: boolean;
@@ -18,6 +19,8 @@ interface StateResource {
 export interface PulumiState {
   readonly stack: string;
   readonly resources: readonly StateResource[];
+  /** Whether an operation is running, or was running when its run was killed. */
+  readonly isBusy?: boolean;
 }
 
 /** A kind of record: the inputs of a component resource. Nothing in it is secret. */
@@ -25,6 +28,8 @@ export interface RecordKind<T> {
   /** The resource's type. */
   readonly type: string;
   readonly format: StoredFormat<T>;
+  /** Whether the resource has the output `stamp`, which says when the record was stored. */
+  readonly isTimed?: boolean;
 }
 
 /**

@@ -83,7 +83,8 @@ export function withPulumiAdvice(message: string): string {
  */
 export async function exportState(root: string, stack: string): Promise<PulumiState> {
   const { deployment } = JSON.parse(await runPulumi(root, argv`stack export --stack ${stack}`));
-  return { stack, resources: deployment?.resources ?? [] };
+  const { resources = [], pending_operations: pending = [] } = deployment ?? {};
+  return { stack, resources, isBusy: pending.length > 0 };
 }
 
 /** Whether a stack has `secure:` values or an ESC environment. */
