@@ -1,19 +1,11 @@
 /** Reads the records that runs leave in Pulumi's state, for other checkouts and other stacks. */
 
-import { argv } from "../../clients/arguments.ts";
-import { runPulumi } from "../../config/resolve-settings.ts";
-import { fromStored, type StoredFormat } from "../../util/stored.ts";
+import { type RecordKind, recordIn } from "../../config/pulumi-state.ts";
+import { exportState } from "../../config/resolve-settings.ts";
 import { sha256 } from "../../util/strings.ts";
 import { sortKeys } from "../../util/values.ts";
 
-/** A kind of record: the inputs of a component resource. Nothing in it is secret. */
-export interface RecordKind<T> {
-  /** The resource's type. */
-  readonly type: string;
-  readonly format: StoredFormat<T>;
-  /** Whether the resource has the output `stamp`, which says when the record was stored. */
-  readonly isTimed?: boolean;
-}
+export type { RecordKind };
 
 /** Ties a time to a record. A run that is killed may store the record, and keep the old output. */
 export const stampOf = (inputs: unknown, time: number) => ({
@@ -42,41 +34,20 @@ export const emptyState: StackState = {
   isBusy: false,
 };
 
-interface Deployment {
-  readonly resources?: readonly {
-    readonly urn: string;
-    readonly type: string;
-    readonly inputs?: object;
-    readonly outputs?: { readonly stamp?: ReturnType<typeof stampOf> };
-  }[];
-  readonly pending_operations?: readonly unknown[];
-}
-
 /**
  * Reads a stack's state from Pulumi's backend. It decrypts nothing, and so needs no passphrase.
  *
  * @throws {UserError} If the backend does not have the stack, or cannot be read.
  */
 export async function readState(root: string, stack: string): Promise<StackState> {
-  const exported = await runPulumi(root, argv`stack export --stack ${stack}`);
-  const { resources = [], pending_operations: pending = [] }: Deployment =
-    JSON.parse(exported).deployment ?? {};
-  const find = (type: string) => resources.find((each) => each.type === type);
+  const state = await exportState(root, stack);
   return {
-    read({ type, format }) {
-      const resource = find(type);
-      if (!resource) return undefined;
-      return fromStored(format, resource.inputs, {
-        name: `The resource ${type} of the stack ${stack}`,
-        ifDamaged:
-          "It only records what earlier runs have applied. To forget that, run:\n" +
-          `  pulumi state delete --stack ${stack} '${resource.urn}'`,
-      });
-    },
+    read: (kind) => recordIn(state, kind),
     storedAt({ type }) {
-      const { inputs, outputs: { stamp } = {} } = find(type) ?? {};
+      const { inputs, outputs } = state.resources.find((each) => each.type === type) ?? {};
+      const stamp = outputs?.stamp as ReturnType<typeof stampOf> | undefined;
       return stamp && stamp.digest === stampOf(inputs, 0).digest ? stamp.time : undefined;
     },
-    isBusy: pending.length > 0,
+    isBusy: state.isBusy === true,
   };
 }
