@@ -33,6 +33,7 @@ export interface ProgramArgs {
  * the program before Pulumi has created a machine.
  *
  * @throws {UserError} Lists what is missing or superfluous.
+ * @internal
  */
 export function assertArgsFit(settings: Settings, { nodes }: Cluster, args: ProgramArgs): void {
   const machines = new Map(Object.entries(args.machines ?? {}));
@@ -62,6 +63,7 @@ export function assertArgsFit(settings: Settings, { nodes }: Cluster, args: Prog
  * Checks that Pulumi cannot delete or replace any of the machines.
  *
  * @throws {UserError} If a machine is not protected, or that cannot be known.
+ * @internal
  */
 export function assertProtected({ machines = {} }: ProgramArgs, read: ProtectionReader): void {
   for (const [hostname, { resource }] of Object.entries(machines)) {

@@ -53,7 +53,11 @@ type Prepare = (args: ProgramArgs) => Plan;
 
 const loadedStacks = new WeakMap<LoadedStack, Prepare>();
 
-/** Makes a stack known to `prepareCluster`, and freezes it. */
+/**
+ * Makes a stack known to `prepareCluster`, and freezes it.
+ *
+ * @internal
+ */
 export function registerStack(stack: LoadedStack, prepare: Prepare): LoadedStack {
   for (const part of [stack, stack.nodes, ...stack.nodes]) Object.freeze(part);
   loadedStacks.set(stack, prepare);
@@ -65,6 +69,7 @@ export function registerStack(stack: LoadedStack, prepare: Prepare): LoadedStack
  *
  * @throws {pulumi.RunError} If `stack` is not the result of `loadStack`, or the other arguments do
  *   not fit it. The returned function throws it if the plan refuses a change.
+ * @internal
  */
 export function prepareCluster(stack: LoadedStack, args: ProgramArgs): Plan {
   try {
