@@ -99,7 +99,7 @@ export async function importTuppr(
     own.length > 0 ? own : upgrades,
     ["maintenance", "windows"],
     "window",
-    (entry) => parseWith(windowSchema, entry, "window"),
+    (entry) => parseWith(windowSchema, withoutUnknown(entry, windowSchema), "window"),
   );
   return {
     settings: {
@@ -112,7 +112,7 @@ export async function importTuppr(
 
 const guides: Record<string, string> = {
   healthChecks: "guides/health-checks.md",
-  maintenance: "guides/ci.md#maintenance-windows",
+  maintenance: "guides/work-as-a-team.md#maintenance-windows",
 };
 
 /** Reads a list of all objects, without duplicates. An invalid entry is left out, with a note. */
@@ -147,8 +147,25 @@ async function collect<T>(
   return { values: [...values.values()], notes };
 }
 
+/** A schema of a mapping. */
+type Shaped = { readonly shape: object };
+
+const unknownKeysOf = (entry: unknown, { shape }: Shaped) =>
+  Object.keys(isMapping(entry) ? entry : {}).filter((key) => !Object.hasOwn(shape, key));
+
+/** Leaves out the keys that only tuppr knows, such as those about its hooks. A note lists them. */
+function withoutUnknown(entry: unknown, schema: Shaped): unknown {
+  if (!isMapping(entry)) return entry;
+  const unknown = unknownKeysOf(entry, schema);
+  return Object.fromEntries(Object.entries(entry).filter(([key]) => !unknown.includes(key)));
+}
+
 async function parseCheck(entry: unknown): Promise<HealthCheck> {
-  const check = parseWith(healthCheckSchema, entry, "health check");
+  const check = parseWith(
+    healthCheckSchema,
+    withoutUnknown(entry, healthCheckSchema),
+    "health check",
+  );
   await compileCheck(check);
   return check;
 }
@@ -157,11 +174,19 @@ async function parseCheck(entry: unknown): Promise<HealthCheck> {
 const importedFields = /^(healthChecks|maintenance\.windows|(talos|kubernetes)\.version)$/;
 
 function noteOtherFields({ path, spec }: Upgrade): Problem[] {
+  const inList = (schema: Shaped, ...keys: string[]) =>
+    [valueAt(spec, ...keys)]
+      .flat()
+      .flatMap((entry, index) =>
+        unknownKeysOf(entry, schema).map((key) => `${keys.join(".")}[${index}].${key}`),
+      );
   const fields = Object.entries(isMapping(spec) ? spec : {})
     .flatMap(([key, value]) =>
       isMapping(value) ? Object.keys(value).map((name) => `${key}.${name}`) : key,
     )
     .filter((field) => !importedFields.test(field))
+    .concat(inList(healthCheckSchema, "healthChecks"))
+    .concat(inList(windowSchema, "maintenance", "windows"))
     .map((field) => oneLine(`spec.${field}`));
   return fields.length > 0 ? [{ path, detail: `not imported: ${fields.join(", ")}` }] : [];
 }

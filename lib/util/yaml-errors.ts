@@ -15,6 +15,8 @@ const pastingMistakes: readonly (readonly [line: RegExp, reason: string])[] = [
   [/^```/, "it is a Markdown fence. Remove it"],
   [/^ *\t[ \t]*[^\s#]/, "it is indented with a tab. Use spaces"],
   [/^[ -]*([\w./"':-]+:)?\u00a0/, noBreakSpace],
+  // As in the cron expression `*/30 * * * *`.
+  [/^[^#"']*[:-] +\*(\/\d| )/, "a value that starts with * is an alias. Put it in quotes"],
 ];
 
 /**

@@ -45,3 +45,16 @@ test("the live object takes precedence, and each field that is left behind is na
     detail: expect.stringContaining("spec.hooks.pre, spec.policy.force"),
   });
 });
+
+test("a key that only tuppr knows is left out, and its check and window stay", async () => {
+  const sunday = maintenanceAt("0 2 * * 7");
+  const spec = {
+    healthChecks: [{ ...healthChecks[0], skipAfterPreHooks: true }],
+    maintenance: { windows: [{ ...sunday.windows[0], name: "night" }] },
+  };
+  const { settings, notes } = await importTuppr(project({}), "home", [upgrade(spec)]);
+  expect(settings).toEqual({ healthChecks, maintenance: sunday });
+  expect(notes.at(-1)?.detail).toBe(
+    "not imported: spec.healthChecks[0].skipAfterPreHooks, spec.maintenance.windows[0].name",
+  );
+});
