@@ -2,6 +2,7 @@
 
 import { ConfigError, type ErrorCollector } from "../../util/config-error.ts";
 import type { FluxContext, FluxTree } from "./flux/tree.ts";
+import { type OwnRelease, withOwn } from "./own-release.ts";
 import { sortReleases } from "./release-order.ts";
 import type { ManifestReferences } from "./schemas.ts";
 import {
@@ -36,6 +37,7 @@ export type Declaration =
   | NamespaceDeclaration
   | ManifestsDeclaration
   | { readonly type: "release"; readonly release: Release }
+  | { readonly type: "own-release"; readonly own: OwnRelease }
   | { readonly type: "incomplete-release"; readonly release: Apps["incompleteReleases"][number] }
   | { readonly type: "unevaluated"; readonly part: Unevaluated }
   | { readonly type: "references"; readonly references: Apps["references"] };
@@ -58,7 +60,12 @@ const ofType = <Type extends Declaration["type"]>(type: Type, all: readonly Decl
   all.filter((each): each is Extract<Declaration, { type: Type }> => each.type === type);
 
 const releasesIn = (declarations: readonly Declaration[]) =>
-  ofType("release", declarations).map(({ release }) => release);
+  ofType("release", declarations).map(({ release }) =>
+    ofType("own-release", declarations)
+      .map(({ own }) => own)
+      .filter((own) => releaseKeyOf(own) === releaseKeyOf(release))
+      .reduce(withOwn, release),
+  );
 
 const unevaluatedKeysIn = (declarations: readonly Declaration[]) =>
   ofType("unevaluated", declarations).flatMap(({ part }) =>

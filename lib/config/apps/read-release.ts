@@ -9,8 +9,9 @@ import { type Declaration, fluxContextOf, type Reading } from "./declarations.ts
 import { assertNamedLike, assertPlainData, existsIn, readPlainYaml, resolvePath } from "./files.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
 import { applyOverlay } from "./flux/values.ts";
+import { assertConsistent } from "./own-release.ts";
 import { readReferencedManifests } from "./read-manifests.ts";
-import { chartReleaseSchema, fluxReleaseSchema, todoSchema } from "./schemas.ts";
+import { chartReleaseSchema, fluxReleaseSchema, ownReleaseSchema, todoSchema } from "./schemas.ts";
 import { type Release, releaseKeyOf } from "./types.ts";
 import { evaluate } from "./unevaluated.ts";
 
@@ -26,8 +27,8 @@ interface ReleaseFile {
 /**
  * Reads the release in a folder.
  *
- * @param earlier - The releases of the earlier app folders. A folder that only adds `after/` to one
- *   of those releases needs no `release.yaml`.
+ * @param earlier - The releases of the earlier app folders, as `<namespace>/<release>`. A folder
+ *   with the name of one of those releases changes that release, and needs no `release.yaml`.
  */
 export function readRelease(
   reading: Reading,
@@ -36,8 +37,8 @@ export function readRelease(
 ): Declaration[] {
   assertNamedLike(location.folder, location.name, "release");
   const file = join(location.folder, "release.yaml");
+  if (earlier.includes(releaseKeyOf(location))) return readOwnRelease(reading, file, location);
   if (!existsIn(reading.root, file)) {
-    if (earlier.includes(releaseKeyOf(location))) return [];
     const detail =
       "is missing. If this folder belongs to Flux, do not list it in phoebe:apps: " +
       `see ${docLink("guides/use-your-flux-repository.md")}`;
@@ -62,25 +63,51 @@ function readChartRelease(
   reading: Reading,
   { file, content, location }: ReleaseFile,
 ): Declaration[] {
-  const { root } = reading;
   const { valuesFiles, ...declared } = parseWith(chartReleaseSchema, content, file);
-  if (declared.lifecycle === "managed" && declared.storageNamespace !== undefined) {
-    const detail = "is only for lifecycle: bootstrap or crds. Remove it";
-    throw new ConfigError(file, [{ path: "storageNamespace", detail }]);
-  }
+  assertConsistent(file, declared);
   const namespaces = declareStorageNamespace(file, declared.storageNamespace);
   const ownValues = readValuesFile(reading, join(location.folder, "values.yaml"));
   const read = (): Declaration[] => {
-    const others = valuesFiles
-      .map((value) => resolvePath(root, { file, key: "valuesFiles", value }, "file"))
-      .map((path) => readValuesFile(reading, relative(root, path)));
-    const values = [...others, ownValues].reduce(deepMerge);
-    return [{ type: "release", release: { ...declared, ...location, values } }];
+    const merged = mergeValues(reading, location, valuesFiles, ownValues);
+    return [{ type: "release", release: { ...declared, ...location, ...merged } }];
   };
   const { lifecycle, cni } = declared;
   // The `valuesFiles` of a release that Flux owns are usually Flux's.
   const part = { file, type: "release", release: { ...location, lifecycle, cni } } as const;
   return [...namespaces, ...(lifecycle === "managed" ? read() : evaluate(reading, part, read))];
+}
+
+/** Reads what a folder changes about the release of an earlier folder. */
+function readOwnRelease(reading: Reading, file: string, location: ReleaseLocation): Declaration[] {
+  const valuesFile = join(location.folder, "values.yaml");
+  if (![file, valuesFile].some((each) => existsIn(reading.root, each))) return [];
+  const content = readPlainYaml(reading.root, file);
+  const { valuesFiles = [], ...parsed } = parseWith(ownReleaseSchema, content, file);
+  // A default must not replace a shared setting.
+  const settings = Object.fromEntries(Object.entries(parsed).filter(([key]) => key in content));
+  const merged = mergeValues(reading, location, valuesFiles, readValuesFile(reading, valuesFile));
+  return [
+    ...declareStorageNamespace(file, parsed.storageNamespace),
+    { type: "own-release", own: { ...settings, ...location, ...merged } },
+  ];
+}
+
+/** Merges a folder's own values over those of its `valuesFiles`, and lists all of those files. */
+function mergeValues(
+  reading: Reading,
+  { folder }: ReleaseLocation,
+  valuesFiles: readonly string[],
+  ownValues: Record<string, unknown>,
+) {
+  const { root } = reading;
+  const file = join(folder, "release.yaml");
+  const others = valuesFiles.map((value) =>
+    relative(root, resolvePath(root, { file, key: "valuesFiles", value }, "file")),
+  );
+  return {
+    values: [...others.map((each) => readValuesFile(reading, each)), ownValues].reduce(deepMerge),
+    files: [file, ...others, join(folder, "values.yaml")],
+  };
 }
 
 function readValuesFile(reading: Reading, file: string): Record<string, unknown> {

@@ -99,6 +99,13 @@ export const chartReleaseSchema = z.strictObject({
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
     .describe(`With \`managed\`, phoebe applies every change. ${installOnceDescription}`),
+  paused: z
+    .boolean()
+    .optional()
+    .describe(
+      "Leaves a `managed` release as it runs, with any manual edit. A missing release is still " +
+        "installed",
+    ),
   storageNamespace: z
     .string()
     .optional()
@@ -108,6 +115,9 @@ export const chartReleaseSchema = z.strictObject({
     ),
   ...installKeys,
 });
+
+/** A `release.yaml` that changes the release of an earlier folder. */
+export const ownReleaseSchema = chartReleaseSchema.omit({ todo: true }).partial();
 
 /** A `release.yaml` that points at a Flux HelmRelease. */
 export const fluxReleaseSchema = z.strictObject({
@@ -128,8 +138,8 @@ export const fluxReleaseSchema = z.strictObject({
   ...installKeys,
 });
 
-/** A `release.yaml` with either a chart or a HelmRelease. */
-export const releaseSchema = z.union([chartReleaseSchema, fluxReleaseSchema]);
+/** A `release.yaml` with a chart, with a HelmRelease, or with changes to a shared release. */
+export const releaseSchema = z.union([chartReleaseSchema, fluxReleaseSchema, ownReleaseSchema]);
 
 /** `flux.yaml`, at the top of an apps folder. It is there with all other references to Flux. */
 export const fluxFileSchema = z.strictObject({

@@ -16,6 +16,10 @@ export interface Release extends ChartRef {
    * Flux. `crds`: only its missing CRDs are created.
    */
   lifecycle: "managed" | "bootstrap" | "crds";
+  /** The files that may have its chart and values, relative to the project, unless Flux has those. */
+  files?: string[];
+  /** Whether runs leave this managed release as it is, once it is installed. */
+  paused?: boolean;
   /** Whether it provides the pod network. */
   cni: boolean;
   /** The releases that it waits for, as `<namespace>/<release>`. */

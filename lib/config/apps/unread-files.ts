@@ -1,12 +1,11 @@
 /** Finds the files in an app folder that have no place in its layout (read.ts). */
 import type { Dirent } from "node:fs";
-import { basename, dirname, join, relative, resolve } from "node:path";
+import { basename, join, relative, resolve } from "node:path";
 import { findSimilar } from "../../util/config-error.ts";
 import { attempt } from "../../util/errors.ts";
 import { asYamlName } from "../../util/file-names.ts";
 import { isFolder, listFolder, listTree, readText } from "../../util/reader.ts";
 import { adviseRenaming, type UnreadFile } from "../unread-files.ts";
-import { existsIn } from "./files.ts";
 import { isManifestFile } from "./kustomize.ts";
 import { findKustomization } from "./run-kustomize.ts";
 
@@ -52,11 +51,7 @@ export function findUnreadAppFiles(root: string, folder: string, level = topLeve
 
 /** Says what to do with a file. Undefined if the file is read. */
 function adviceFor(root: string, path: string, { files, advice }: Level): string | undefined {
-  if (files.includes(basename(path))) {
-    const isAlone =
-      path.endsWith("/values.yaml") && !existsIn(root, join(dirname(path), "release.yaml"));
-    return isAlone ? "It needs a release.yaml beside it" : undefined;
-  }
+  if (files.includes(basename(path))) return undefined;
   const name = findSimilar(asYamlName(path), files);
   return name ? adviseRenaming(root, path, name) : advice;
 }
