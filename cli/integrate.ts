@@ -15,7 +15,12 @@ import { readText } from "../lib/util/reader.ts";
 import { newestKubernetesVersion, newestTalosVersion } from "./ci/command.ts";
 import type { Integration } from "./integrations.ts";
 import { print } from "./print.ts";
-import { previewWorkflow, upgradeWorkflow, type WorkflowStack } from "./workflows.ts";
+import {
+  previewWorkflow,
+  scheduleWorkflow,
+  upgradeWorkflow,
+  type WorkflowStack,
+} from "./workflows.ts";
 
 interface GeneratedFile {
   /** The file's absolute path. */
@@ -67,14 +72,16 @@ function generateWorkflows(): GeneratedFile[] {
   const fileOf = (workflowName: string) => `.github/workflows/${workflowName}.yaml`;
   const toFile = (workflowName: string, workflow: Document): GeneratedFile => {
     workflow.set("name", workflowName);
-    if (prefix) workflow.setIn(["defaults", "run", "working-directory"], prefix);
+    if (prefix && workflow.has("defaults"))
+      workflow.setIn(["defaults", "run", "working-directory"], prefix);
     const text = workflow.toString({ lineWidth: 0 });
     return { path: join(gitRoot, fileOf(workflowName)), text };
   };
 
   const stacks = listStacksInOrder();
   const preview = previewWorkflow(readTemplate(fileOf("preview")), stacks);
-  const upgrade = upgradeWorkflow(readTemplate(fileOf("upgrade")), stacks);
+  const upgrade = upgradeWorkflow(readTemplate(fileOf("upgrade")), stacks, `${name}-windows.yaml`);
+  const schedule = scheduleWorkflow(stacks, `${name}-upgrade.yaml`);
   upgrade.setIn(["env", "PREVIEW_WORKFLOW"], `${name}.yaml`);
   if (prefix) {
     const paths = [`${prefix}**`];
@@ -82,7 +89,11 @@ function generateWorkflows(): GeneratedFile[] {
     upgrade.setIn(["on", "push", "paths"], paths);
   }
   const nextStep = `It is off until you follow ${docLink("guides/ci.md#upgrade-on-merge")}`;
-  return [toFile(name, preview), { ...toFile(`${name}-upgrade`, upgrade), nextStep }];
+  return [
+    toFile(name, preview),
+    { ...toFile(`${name}-upgrade`, upgrade), nextStep },
+    ...(schedule ? [toFile(`${name}-windows`, schedule)] : []),
+  ];
 }
 
 /**

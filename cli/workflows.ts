@@ -2,8 +2,9 @@
  * Generates the GitHub workflows. The templates are the workflows of phoebe's repository, so there
  * is only one copy to test. They serve one stack, which a repository variable selects.
  */
-import { type Document, isScalar, parseDocument, visit, type YAMLMap, type YAMLSeq } from "yaml";
-import type { MaintenanceWindow } from "../lib/config/maintenance.ts";
+import { Document, isScalar, parseDocument, visit, type YAMLMap, type YAMLSeq } from "yaml";
+import { type MaintenanceWindow, scheduleOf } from "../lib/config/maintenance.ts";
+import { shellWord } from "../lib/util/command-line.ts";
 
 /** What the workflows have to know about a stack. */
 export interface WorkflowStack {
@@ -76,17 +77,31 @@ export function previewWorkflow(template: string, stacks: readonly WorkflowStack
   return workflow;
 }
 
-/** Returns the workflow that applies the stacks, each after the stack that it follows. */
-export function upgradeWorkflow(template: string, stacks: readonly WorkflowStack[]): Document {
+/**
+ * Returns the workflow that applies the stacks, each after the stack that it follows.
+ *
+ * @param scheduleFile - The name of the file that has `scheduleWorkflow`.
+ */
+export function upgradeWorkflow(
+  template: string,
+  stacks: readonly WorkflowStack[],
+  scheduleFile: string,
+): Document {
   const workflow = parseDocument(template);
   const upgrade = workflow.getIn(["jobs", "upgrade"]) as YAMLMap;
   const steps = stepsOf(upgrade);
   steps.items = steps.items.filter((step) => step.get("id") !== "link");
-  const windows = stacks.flatMap((stack) => stack.windows);
-  if (windows.length > 0) addSchedule(workflow, upgrade, windows);
-  if (stacks.length < 2) return workflow;
+  const hasWindows = stacks.some(({ windows }) => windows.length > 0);
+  if (hasWindows) addResuming(workflow, upgrade);
+  if (hasWindows || stacks.length > 1)
+    upgrade.setIn(["outputs", "status"], expression("steps.up.outputs.status"));
+  if (stacks.length > 1) addStacks(workflow, stacks);
+  const jobs = stacks.length > 1 ? stacks.map(({ name }) => jobId("upgrade", name)) : ["upgrade"];
+  if (hasWindows) addScheduleCheck(workflow, jobs, scheduleFile);
+  return workflow;
+}
 
-  upgrade.setIn(["outputs", "status"], expression("steps.up.outputs.status"));
+function addStacks(workflow: Document, stacks: readonly WorkflowStack[]): void {
   copyForEach(workflow, "upgrade", stacks, ({ name, follows }, job) => {
     job.set("environment", `upgrade-${name}`);
     if (follows) runAfter(job, jobId("upgrade", follows));
@@ -107,7 +122,6 @@ export function upgradeWorkflow(template: string, stacks: readonly WorkflowStack
       ["ci report", `ci report --stack ${name}`],
     ];
   });
-  return workflow;
 }
 
 const findStep = (job: YAMLMap, id: string) =>
@@ -122,27 +136,77 @@ function runAfter(job: YAMLMap, leader: string): void {
   up.setIn(["env", "LEADER"], expression(`needs.${leader}.outputs.status`));
 }
 
-/** Starts the job whenever a window opens. It then goes on only if the last job is waiting. */
-function addSchedule(
-  workflow: Document,
-  job: YAMLMap,
-  windows: readonly MaintenanceWindow[],
-): void {
-  const entries = windows.map(({ start, timezone }) => ({
-    // tuppr accepts `?` for `*`, and GitHub does not.
-    cron: start.replaceAll("?", "*"),
-    ...(timezone !== "UTC" && { timezone }),
-  }));
+/** A job that has none of the cluster's secrets, and runs one command of GitHub's CLI. */
+const controlJob = (run: string) => ({
+  "runs-on": "ubuntu-24.04",
+  permissions: { actions: "write" },
+  steps: [
+    {
+      run,
+      env: { GH_TOKEN: expression("github.token"), GH_REPO: expression("github.repository") },
+    },
+  ],
+});
+
+/**
+ * Returns the workflow that starts the upgrade whenever a window opens. Undefined without windows.
+ * It is a workflow of its own, because GitHub disables one with a schedule after 60 days without
+ * activity in the repository, and that must not stop the upgrade on merge.
+ *
+ * @param upgradeFile - The name of the file that has `upgradeWorkflow`.
+ */
+export function scheduleWorkflow(
+  stacks: readonly WorkflowStack[],
+  upgradeFile: string,
+): Document | undefined {
+  const entries = stacks
+    .flatMap(({ windows }) => windows)
+    .map(({ start, timezone }) => ({
+      cron: scheduleOf({ start }),
+      ...(timezone !== "UTC" && { timezone }),
+    }));
+  if (entries.length === 0) return undefined;
   const schedule = [...new Map(entries.map((entry) => [JSON.stringify(entry), entry])).values()];
-  workflow.setIn(["on", "schedule"], workflow.createNode(schedule));
+  const start = `gh workflow run ${shellWord(upgradeFile)} --ref "$GITHUB_REF_NAME" --field resume=true`;
+  const workflow = new Document({
+    name: "Windows",
+    on: { schedule },
+    permissions: {},
+    jobs: { resume: { if: "vars.UPGRADE_STACK", ...controlJob(start) } },
+  });
+  workflow.commentBefore = " Continues a waiting upgrade when a maintenance window opens.";
+  return workflow;
+}
+
+/** Enables the schedule whenever a job is waiting for it, in case GitHub has disabled it. */
+function addScheduleCheck(workflow: Document, jobs: readonly string[], file: string): void {
+  const job = workflow.createNode({
+    needs: jobs,
+    if: expression("!cancelled() && contains(needs.*.outputs.status, 'waiting')"),
+    ...controlJob(`gh workflow enable ${shellWord(file)}`),
+  });
+  // The workflow's default folder exists only after a checkout.
+  job.setIn(["steps", 0, "working-directory"], ".");
+  const pair = workflow.createPair("enable-schedule", job);
+  const commentBefore = " GitHub disables a schedule after 60 days without activity.";
+  Object.assign(pair.key, { commentBefore, spaceBefore: true });
+  (workflow.get("jobs") as YAMLMap).add(pair);
+}
+
+/** Lets the schedule start the job, which then goes on only if it has something to continue. */
+function addResuming(workflow: Document, job: YAMLMap): void {
+  const description =
+    "Only continue a job that waits for a maintenance window, with its saved plan";
+  const inputs = { resume: { description, type: "boolean", default: false } };
+  workflow.setIn(["on", "workflow_dispatch"], workflow.createNode({ inputs }));
 
   const artifact = `outcome-${expression("github.workflow")}-${expression("github.job")}`;
   const isDue = "steps.merged.outputs.due != 'false'";
   const merged = findStep(job, "merged");
-  merged.set("if", "github.event_name != 'workflow_dispatch'");
+  merged.set("if", "github.event_name == 'push' || inputs.resume");
   merged.set("run", String(merged.get("run")).replace(" >>", ' --resume "$RESUME" >>'));
   const name = "format('outcome-{0}-{1}', github.workflow, github.job)";
-  merged.setIn(["env", "RESUME"], expression(`github.event_name == 'schedule' && ${name} || ''`));
+  merged.setIn(["env", "RESUME"], expression(`inputs.resume && ${name} || ''`));
 
   const { items } = stepsOf(job);
   const upload = (items.at(-1) as YAMLMap).clone() as YAMLMap;

@@ -71,7 +71,7 @@ export function defineCi(program: PhoebeCommand): void {
     .option("--stack <name>", "the stack whose plan to download, if that workflow previews several")
     .option(
       "--resume <artifact>",
-      "in a scheduled job, print due=false unless the outcome in this artifact is waiting",
+      "in a scheduled job, print due=false if the job in this artifact had the same files, and is not waiting",
     )
     .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
     .runs(async () => (await loadUp()).merged);

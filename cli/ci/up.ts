@@ -3,7 +3,7 @@
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { abortOnSignals } from "../../lib/clients/system.ts";
-import { UserError } from "../../lib/util/errors.ts";
+import { attempt, UserError } from "../../lib/util/errors.ts";
 import { readIfPresent } from "../../lib/util/files.ts";
 import {
   assertNoCommittedLinkIn,
@@ -35,11 +35,13 @@ const outcomeFile = "up.json";
 
 /** How `ci up` has ended. */
 interface Outcome {
-  /** A job that is `waiting` has stopped at a closed maintenance window, or its leader has. */
+  /** A job that is `waiting` has left work for a maintenance window, or its leader has. */
   readonly status?: "passed" | "failed" | "waiting";
   readonly stack?: string;
   /** Whether a saved plan has bound the run. Undefined if `ci up` has not started. */
   readonly hadPlan?: boolean;
+  /** The last commit that has changed the project. */
+  readonly commit?: string;
 }
 
 interface MergedOptions extends StackOptions {
@@ -51,7 +53,7 @@ interface MergedOptions extends StackOptions {
 /**
  * Finds the pull request that last changed the project, and downloads its saved plan. It prints
  * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one. With
- * `resume`, it prints `due=false` instead, unless the last job is waiting.
+ * `resume`, it prints `due=false` instead, unless the last job is waiting or had other files.
  */
 export async function merged(resultsFolder: string, options: MergedOptions): Promise<void> {
   prepare(resultsFolder);
@@ -72,9 +74,12 @@ async function findPlan(
   { workflow, stack, resume }: MergedOptions,
 ): Promise<void> {
   const repository = currentRepository();
-  const last = resume ? await readLastOutcome(repository, resume) : undefined;
+  const commit = lastCommitIn(projectRoot);
+  const outcome = resume ? await readLastOutcome(repository, resume) : undefined;
+  // GitHub keeps only one pending job, so this job may have replaced that of a merge.
+  const last = outcome?.commit === commit ? outcome : undefined;
   if (last && last.status !== "waiting") return console.log("due=false");
-  const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
+  const pull = await findMergedPullRequest(repository, commit);
   if (!pull) return;
   console.log(`pull-request=${pull.number}`);
 
@@ -105,8 +110,13 @@ export async function up(
 ): Promise<number> {
   const ending = resolve(resultsFolder, endingFile);
   const hadPlan = Boolean(process.env.PHOEBE_PLAN);
+  const last = attempt(() => lastCommitIn(projectRoot));
+  const commit = typeof last === "string" ? last : undefined;
   const saveOutcome = (status: Outcome["status"]) =>
-    writeFileSync(join(resultsFolder, outcomeFile), JSON.stringify({ status, hadPlan, stack }));
+    writeFileSync(
+      join(resultsFolder, outcomeFile),
+      JSON.stringify({ status, hadPlan, stack, commit }),
+    );
   // Replace an earlier result, so that a job that dies does not look as if it had passed.
   prepare(resultsFolder);
   const waitFile = `${ending}.waits`;
@@ -129,7 +139,8 @@ export async function up(
     const cause = readIfPresent(waitFile);
     const isWaiting = cause === "window" || (cause === "leader" && after === "waiting");
     const failure = isWaiting ? "waiting" : "failed";
-    const status = exitCode === 0 ? "passed" : failure;
+    const success = cause === "later" ? "waiting" : "passed";
+    const status = exitCode === 0 ? success : failure;
     saveOutcome(status);
     if (process.env.GITHUB_OUTPUT) appendFileSync(process.env.GITHUB_OUTPUT, `status=${status}\n`);
     return status === "failed" ? exitCodes.error : exitCodes.success;

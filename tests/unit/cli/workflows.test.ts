@@ -1,7 +1,12 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { previewWorkflow, upgradeWorkflow, type WorkflowStack } from "../../../cli/workflows.ts";
+import {
+  previewWorkflow,
+  scheduleWorkflow,
+  upgradeWorkflow,
+  type WorkflowStack,
+} from "../../../cli/workflows.ts";
 
 const windows = [{ start: "30 1 * * 6", duration: "3h", timezone: "Europe/Paris" }];
 const stacks = [
@@ -10,7 +15,9 @@ const stacks = [
 ];
 const generate = (name: "preview" | "upgrade", all: readonly WorkflowStack[] = stacks) => {
   const template = readFileSync(`.github/workflows/${name}.yaml`, "utf8");
-  return String({ preview: previewWorkflow, upgrade: upgradeWorkflow }[name](template, all));
+  return String(
+    { preview: previewWorkflow, upgrade: upgradeWorkflow }[name](template, all, "windows.yaml"),
+  );
 };
 
 test("each stack has its own preview, environment and results", () => {
@@ -46,14 +53,28 @@ test("production's job follows staging's, with its own environment, plan and rep
 
 test("a schedule continues only a job that is waiting", () => {
   const { on, jobs } = parse(generate("upgrade", [{ name: "home", windows }]));
-  expect(on.schedule).toEqual([{ cron: "30 1 * * 6", timezone: "Europe/Paris" }]);
+  expect(on.workflow_dispatch.inputs).toHaveProperty("resume");
   const steps: { id?: string; if?: string; run?: string }[] = jobs.upgrade.steps;
   expect(steps.find(({ id }) => id === "merged")?.run).toContain("--resume");
   expect(steps.find(({ id }) => id === "up")?.if).toBe("steps.merged.outputs.due != 'false'");
 });
 
+test("the schedule is in a workflow of its own, which a waiting job enables", () => {
+  const schedule = parse(String(scheduleWorkflow(stacks, "upgrade.yaml")));
+  expect(schedule.on).toEqual({ schedule: [{ cron: "30 1 * * 6", timezone: "Europe/Paris" }] });
+  expect(schedule.jobs.resume.steps[0].run).toMatch(/^gh workflow run upgrade.yaml .*resume=true$/);
+
+  const { on, jobs } = parse(generate("upgrade"));
+  expect(on).not.toHaveProperty("schedule");
+  expect(jobs["enable-schedule"]).toMatchObject({
+    needs: ["upgrade-staging", "upgrade-production"],
+    steps: [{ run: "gh workflow enable windows.yaml" }],
+  });
+  expect(JSON.stringify([schedule, jobs["enable-schedule"]])).not.toContain("secrets.");
+});
+
 test("one stack without windows has no schedule", () => {
-  expect(parse(generate("upgrade", [{ name: "home", windows: [] }])).on).not.toHaveProperty(
-    "schedule",
-  );
+  const home = [{ name: "home", windows: [] }];
+  expect(scheduleWorkflow(home, "upgrade.yaml")).toBeUndefined();
+  expect(Object.keys(parse(generate("upgrade", home)).jobs)).toEqual(["upgrade", "comment"]);
 });

@@ -227,7 +227,7 @@ async function onGitHub(answers: Record<string, unknown>, files: Record<string, 
   // A later commit outside of the project does not decide which pull request is applied.
   writeFileSync(join(root, "README.md"), "");
   commit();
-  return { writes, run: (...args: string[]) => runIn(join(root, "talos"), ...args) };
+  return { writes, head, run: (...args: string[]) => runIn(join(root, "talos"), ...args) };
 }
 
 describe("ci merged", () => {
@@ -406,18 +406,37 @@ test.each([
 });
 
 test.each([
-  ["waiting", ""],
-  ["failed", "due=false"],
-])("a scheduled job after one that has ended as %s prints %j", async (status, expected) => {
-  const workflow_run = { repository_id: 1, head_repository_id: 1, head_branch: "" };
-  const ofFork = { id: 21, workflow_run: { ...workflow_run, head_repository_id: 2 } };
-  const { run } = await onGitHub({
-    "commits/HEAD/pulls": [],
-    "actions/artifacts": { artifacts: [ofFork, { id: 20, workflow_run }] },
-    "actions/artifacts/20/zip": zipOf({ "up.json": JSON.stringify({ status }) }),
-  });
-  expect(await run("ci", "merged", "o", "--resume", "a")).toMatchObject({
-    stdout: expected,
-    exitCode: 0,
-  });
-});
+  [0, 0, "⏳"],
+  [1, 1, "❌"],
+])(
+  "if Pulumi leaves work for later and exits with %i, ci up does with %i",
+  async (ofPulumi, exitCode, icon) => {
+    const pulumi = `printf later > "$PHOEBE_SAVE_ENDING.waits"; exit ${ofPulumi}`;
+    const { run } = cliProject({}, { pulumi });
+    expect((await run("ci", "up", "out", "--snapshots", project())).exitCode).toBe(exitCode);
+    expect((await run("ci", "report", "out")).stdout).toContain(`### ${icon}`);
+  },
+);
+
+test.each([
+  ["waiting", "the same", ""],
+  ["failed", "the same", "due=false"],
+  ["passed", "an older", ""],
+])(
+  "a scheduled job after one that has ended as %s at %s commit prints %j",
+  async (status, age, expected) => {
+    const workflow_run = { repository_id: 1, head_repository_id: 1, head_branch: "" };
+    const ofFork = { id: 21, workflow_run: { ...workflow_run, head_repository_id: 2 } };
+    const answers: Record<string, unknown> = {
+      "commits/HEAD/pulls": [],
+      "actions/artifacts": { artifacts: [ofFork, { id: 20, workflow_run }] },
+    };
+    const { run, head } = await onGitHub(answers);
+    const commit = age === "the same" ? head : "0".repeat(40);
+    answers["actions/artifacts/20/zip"] = zipOf({ "up.json": JSON.stringify({ status, commit }) });
+    expect(await run("ci", "merged", "o", "--resume", "a")).toMatchObject({
+      stdout: expected,
+      exitCode: 0,
+    });
+  },
+);
