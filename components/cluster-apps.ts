@@ -168,6 +168,7 @@ export class ClusterApps extends pulumi.ComponentResource {
         kubeconfig,
         repository: this.#args.stack.repository,
         changes: this.#objectChanges,
+        held: this.#args.observed.heldObjects,
       },
       { parent: this, dependsOn: after },
     );

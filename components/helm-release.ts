@@ -12,7 +12,9 @@ import type { Corrections } from "../lib/releases/task.ts";
 import { failureOf } from "../lib/rollout/model/events.ts";
 import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
 import { releaseStepNameOf } from "../lib/rollout/plan/steps.ts";
+import { disruptsPods } from "../lib/rollout/plan/window.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { markPrivateTexts } from "./private-texts.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { log, throwForPulumi } from "./program/log.ts";
@@ -92,7 +94,7 @@ export class HelmRelease extends pulumi.ComponentResource {
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, timeout = 0 } = release;
     const values = markPrivateTexts(release.values, args.repository);
-    const { importable, undeclared, replaces, restores, hasStaleValues } =
+    const { importable, undeclared, replaces, restores, hasStaleValues, isHeld } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
@@ -108,6 +110,8 @@ export class HelmRelease extends pulumi.ComponentResource {
     const ignoreChanges = [
       ...(hasStaleValues ? [] : ["resetValues"]),
       ...(replaces ? [] : ["skipAwait", "description"]),
+      // The chart's path is the same for all versions, so these are all that the files can change.
+      ...(isHeld ? ["version", "values", "timeout"] : []),
     ];
     const noteChange = new pulumi.ResourceHook(
       `${resourceName}-changes`,
@@ -194,16 +198,25 @@ function adoptionWarningHook(resourceName: string, undeclared: readonly string[]
  */
 function preparationHook(
   resourceName: string,
-  { release, charts, access, rollout, tracker }: HelmReleaseArgs,
+  { release, charts, access, observed, rollout, tracker }: HelmReleaseArgs,
   operation: "create" | "update",
 ): pulumi.ResourceHook {
   const prepare = async () => {
     const context = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
     const chart = chartPath(charts, release);
     const beforeChange = async () => {
-      if (operation === "update")
-        await assertUpgradePasses(context, { ...release, chart }, rollout.planned.stack.allow);
-      await tracker.begin(release, operation);
+      if (operation === "create") return tracker.begin(release, operation);
+      const { isHeld, isRevert } = observed?.lifecycle === "managed" ? observed : {};
+      if (isHeld || release.paused) throw new UserError(describeForcedUpgrade(resourceName));
+      const { stack, plan } = rollout.planned;
+      const changed = plan.work.unverifiedReleases;
+      const change = await assertUpgradePasses(
+        context,
+        { ...release, chart },
+        stack.allow,
+        changed,
+      );
+      await tracker.begin(release, operation, !isRevert && disruptsPods(change));
     };
     await prepareManagedRelease(context, { ...release, chart }, operation, beforeChange).catch(
       (error) => {
@@ -216,6 +229,12 @@ function preparationHook(
     onDryRun: false,
   });
 }
+
+/** Pulumi upgrades a release despite `ignoreChanges` after a refresh, an import or a failed upgrade. */
+const describeForcedUpgrade = (name: string) =>
+  `${name} has to stay as it runs, but Pulumi would upgrade it. Run this without --refresh. If its ` +
+  "last upgrade has failed, or Pulumi has yet to adopt it, declare the running version and values, " +
+  "and apply them once without paused.";
 
 /**
  * Returns a hook that says why a failed release's pods are not ready, which the provider's error

@@ -20,6 +20,8 @@ interface ObjectsArgs {
   /** What git has of the user's files. Any other data of a ConfigMap is encrypted. */
   readonly repository?: RepositoryTexts;
   readonly changes: ObjectChanges;
+  /** Names the objects that stay as they are. */
+  readonly held?: readonly string[];
 }
 
 /** Makes the changes of objects a part of the rollout. Only Pulumi's engine knows which change. */
@@ -146,7 +148,7 @@ class ApiObject extends pulumi.CustomResource {
       hooks: hooksOf(object, access),
       // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.
       // A real change of the namespace changes the resource's name.
-      ignoreChanges: ["metadata.namespace"],
+      ignoreChanges: access.held?.includes(identityOf(object)) ? ["*"] : ["metadata.namespace"],
       additionalSecretOutputs: secretOutputsOf(object),
     });
   }

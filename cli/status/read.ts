@@ -9,7 +9,7 @@ import { readRestrictedStatus } from "../../lib/operations/restricted-status.ts"
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
 import { verdictOnFlux } from "../../lib/releases/flux/observe.ts";
 import type { Readiness } from "../../lib/releases/flux/readiness.ts";
-import { type ReleaseStatus, readReleaseStatus } from "../../lib/releases/status.ts";
+import { isSettled, type ReleaseStatus, readReleaseStatus } from "../../lib/releases/status.ts";
 import { type LeaseHolder, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { releasesIn } from "../../lib/rollout/model/baseline.ts";
 import { allowedIn, type Context, type SnapshotStore } from "../../lib/rollout/model/context.ts";
@@ -78,7 +78,7 @@ export async function readStackStatus(
   );
 
   let { verdict } = status;
-  const isAppDifferent = releases.some(({ state }) => state !== "ready") || lacksObjects(planned);
+  const isAppDifferent = !releases.every(isSettled) || lacksObjects(planned);
   if (verdict === "as declared" && isAppDifferent) verdict = "different";
   if (verdict === "as declared" && planned.flux) verdict = verdictOnFlux(planned.flux);
   if (api && releases.some(({ state }) => state === "unknown")) verdict = "unknown";
@@ -119,8 +119,8 @@ export async function readStatusWithoutSecrets(
   const { lease, releases } = await readLeaseAndReleases(context, declared, observed, readable);
   const verdicts = [
     status.verdict,
-    ...releases.map(({ state }) =>
-      state === "unknown" ? state : state !== "ready" && "different",
+    ...releases.map((each) =>
+      each.state === "unknown" ? each.state : !isSettled(each) && "different",
     ),
   ];
   return {

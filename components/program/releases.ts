@@ -9,14 +9,15 @@ import {
 import { mayBeCni } from "../../lib/config/apps/workloads.ts";
 import { connectToObserve, type PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { checkManagedCni } from "../../lib/releases/cni-objects.ts";
-import { hasEffect } from "../../lib/releases/edited-objects.ts";
+import { hasEffect, restartsPods } from "../../lib/releases/edited-objects.ts";
 import { beginObjects } from "../../lib/rollout/actions/objects.ts";
 import { beginRelease } from "../../lib/rollout/actions/release.ts";
 import { assertCniPace } from "../../lib/rollout/gates/cni-update.ts";
+import { assertAppInWindow } from "../../lib/rollout/gates/window.ts";
 import type { Context } from "../../lib/rollout/model/context.ts";
 import { type Failure, failureOf } from "../../lib/rollout/model/events.ts";
 import { createsCluster } from "../../lib/rollout/model/plan.ts";
-import { tryApi } from "../../lib/rollout/observe/kubernetes.ts";
+import { tryApi, withApi } from "../../lib/rollout/observe/kubernetes.ts";
 import { openSharedJournal } from "../../lib/rollout/progress/journal.ts";
 import { withoutOutput } from "../../lib/rollout/progress/run.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -24,8 +25,12 @@ import { showStatus } from "./log.ts";
 
 /** What the hooks of managed releases and objects call during an update. */
 export interface ReleaseTracker {
-  /** Adds a release to the baseline. Call it right before Helm changes the release. */
-  begin(release: Release, operation: "create" | "update"): Promise<void>;
+  /**
+   * Adds a release to the baseline. Call it right before Helm changes the release.
+   *
+   * @param needsWindow - Whether the change may only begin in a maintenance window.
+   */
+  begin(release: Release, operation: "create" | "update", needsWindow?: boolean): Promise<void>;
   fail(release: Release, failure: Failure): void;
   /**
    * Adds an object to the baseline. Call it right before the provider writes the object.
@@ -39,7 +44,9 @@ export interface ReleaseTracker {
 export function trackReleases(planned: PlannedStack): ReleaseTracker {
   const { stack, declared } = planned;
   const contextFor = (release?: string): Context => {
-    const context = connectToObserve(stack, { log: showStatus });
+    const connected = connectToObserve(stack, { log: showStatus });
+    const cluster = { ...connected.cluster, windows: declared.cluster.windows };
+    const context = { ...connected, cluster };
     const journal = openSharedJournal(projectRoot, declared.cluster);
     return journal ? withoutOutput(context, journal, { release }) : context;
   };
@@ -61,10 +68,10 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
   };
 
   return {
-    begin(release, operation) {
+    begin(release, operation, needsWindow) {
       const name = releaseKeyOf(release);
       const change = { name, version: release.version, isInstall: operation === "create" };
-      turn = turn.then(() => beginRelease(contextFor(name), planned, change));
+      turn = turn.then(() => beginRelease(contextFor(name), planned, change, needsWindow));
       return turn;
     },
     async beginObject(object, operation) {
@@ -75,6 +82,13 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
         operation === "create" &&
         (await tryApi(ofObjects, (api) => hasEffect(api, object))) === false;
       if (isIdle) return false;
+      const context = ofObjects;
+      await assertAppInWindow(context, identityOf(object), () =>
+        withApi(context, (api) => restartsPods(api, object)),
+      ).catch((error) => {
+        context.report({ type: "failed", failure: failureOf(error) });
+        throw error;
+      });
       if (mayBeCni(object)) await assertCniPace(ofObjects, (api) => checkManagedCni(api, [object]));
       waiting ??= queueObjects(ofObjects);
       waiting.names.push(identityOf(object));

@@ -1,15 +1,23 @@
 /** Plans a whole stack, nodes and apps, against the real cluster. */
 
+import { resolve } from "node:path";
 import { kubeconfigFor } from "../clients/credentials.ts";
 import { apiServerUrl } from "../clients/kubernetes/client.ts";
-import { releaseKeyOf } from "../config/apps/types.ts";
+import { chartPath } from "../config/apps/charts.ts";
+import { type Release, releaseKeyOf } from "../config/apps/types.ts";
 import type { OpenedStack } from "../config/load.ts";
+import { findNextOpening } from "../config/maintenance.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
 import { areFilesUntrusted } from "../config/secrets/command.ts";
 import type { AppsApi } from "../releases/api.ts";
 import { checkInlineCni, checkManagedCni } from "../releases/cni-objects.ts";
 import { connectApps } from "../releases/connect.ts";
-import { findEditedObjects, listManagedObjects } from "../releases/edited-objects.ts";
+import type { RepairScope } from "../releases/drift-repair.ts";
+import {
+  findEditedObjects,
+  findRestartedObjects,
+  listManagedObjects,
+} from "../releases/edited-objects.ts";
 import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
 import {
   absentApps,
@@ -18,11 +26,12 @@ import {
   type ObservedApps,
   observeApps,
 } from "../releases/observe.ts";
-import { planReleases } from "../releases/plan.ts";
+import { planReleases, renderTemplates } from "../releases/plan.ts";
 import { checkUnevaluated } from "../releases/unevaluated.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
 import { type FindLostMembers, lostMemberFinder } from "../rollout/gates/cni-update.ts";
+import { releasesIn } from "../rollout/model/baseline.ts";
 import { isControlPlane } from "../rollout/model/declared.ts";
 import { applyOverrides, type Finding, warning } from "../rollout/model/finding.ts";
 import { attempt } from "../rollout/model/wait.ts";
@@ -31,8 +40,9 @@ import { findOutdatedKubernetes, runningNodes } from "../rollout/observe/running
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
-import type { PlanSources } from "../rollout/plan/sources.ts";
+import { allowedNamesOf, type ClosedWindow, type PlanSources } from "../rollout/plan/sources.ts";
 import { RetryableError } from "../util/errors.ts";
+import { projectRoot } from "../util/paths.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
 import type { Applied } from "./team/applied.ts";
 import type { Finished } from "./team/follows.ts";
@@ -44,8 +54,15 @@ export interface PlannedStack extends PlannedRun {
   readonly apps: ObservedApps;
   /** Undefined if there is no Kubernetes API to ask. */
   readonly flux?: ObservedFlux;
-  /** What a run leaves in Pulumi's state: `applied` when it begins, and `finished` if it succeeds. */
-  readonly records?: { readonly applied?: Applied; readonly finished?: Finished };
+  /**
+   * What a run leaves in Pulumi's state: `applied` when it begins, and `finished` if it succeeds.
+   * `lastFinished` is the record that `finished` replaces.
+   */
+  readonly records?: {
+    readonly applied?: Applied;
+    readonly finished?: Finished;
+    readonly lastFinished?: Finished;
+  };
 }
 
 type Options = Pick<Connection, "log" | "signal">;
@@ -89,9 +106,8 @@ export async function planStack(
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
   // An edited object may be the fix for an unfinished rollout. Only a dry run shows the edit.
   const mayDryRun = mode === "up" || (mode === "preview" && !areFilesUntrusted());
-  const isUnfinished = baselineIn(observed) !== undefined;
-  const needsEdits = mayDryRun && isUnfinished;
-  const repairs = mode === "status" ? undefined : { isUnfinished, confirmed };
+  const repairs = repairScopeOf(context, stack, nodes, mode);
+  const needsEdits = mayDryRun && repairs.isUnfinished;
   const [apps, flux, runningSchematics, absentObjects = [], editedObjects] = await Promise.all([
     isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack, repairs),
     client && observeFlux(client, stack, context.clusterClock.now()),
@@ -118,8 +134,63 @@ export async function planStack(
     editedReleases: listEdited(apps),
     editedObjects,
     absentApps: [...absentReleases, ...absentObjects],
+    closedWindow: await observeWindow(context, stack, apps, mayDryRun ? client : undefined),
   };
   return { ...sources, plan: plan(sources), stack, flux };
+}
+
+/** Says what decides about the manual edits of releases. A status renders no chart. */
+function repairScopeOf(
+  context: RealContext,
+  stack: OpenedStack,
+  nodes: PlanSources,
+  mode: "up" | "preview" | "status",
+): RepairScope {
+  const baseline = baselineIn(nodes.observed);
+  const render = async (release: Release) => {
+    const chart = resolve(projectRoot, chartPath(stack, release));
+    const helm = connectHelm(context, stack, nodes);
+    const mayReadCluster = mode === "up" || !areFilesUntrusted();
+    return helm && (await renderTemplates(helm, { ...release, chart }, { mayReadCluster }));
+  };
+  return {
+    allow: allowedNamesOf(nodes),
+    allowedForRun: nodes.allowedForRun,
+    isUnfinished: baseline !== undefined,
+    changed: releasesIn(baseline),
+    confirmed: nodes.confirmed,
+    render: mode === "status" ? undefined : render,
+  };
+}
+
+/**
+ * Reads what decides which apps wait for a maintenance window. Undefined unless all are closed.
+ *
+ * @param api - Absent if no dry run may be made.
+ */
+async function observeWindow(
+  { clock }: RealContext,
+  stack: OpenedStack,
+  apps: ObservedApps,
+  api: AppsApi | undefined,
+): Promise<ClosedWindow | undefined> {
+  const opening = findNextOpening(stack.maintenance?.windows ?? [], clock.now());
+  if (!opening) return undefined;
+  return {
+    opensAt: Number(opening) / 1000,
+    restartedObjects: api && (await findRestartedObjects(api, stack)),
+    revertedReleases: [...apps.releases]
+      .filter(([, each]) => each.lifecycle === "managed" && each.isRevert)
+      .map(([name]) => name),
+  };
+}
+
+/** Creates the clients for the releases. Undefined without a Kubernetes API. */
+function connectHelm({ signal }: RealContext, stack: OpenedStack, { observed }: PlanSources) {
+  if (observed.api.state !== "ready") return undefined;
+  const server = apiServerUrl(observed.api.address);
+  const credentials = kubernetesCredentials(stack.bundle);
+  return connectApps(kubeconfigFor(stack.clusterName, server, credentials), { signal });
 }
 
 /** Checks the update of a CNI that comes from a plain object, or from an inline manifest. */
@@ -155,35 +226,27 @@ async function checkOtherCni(
 async function planChangedReleases(
   context: RealContext,
   stack: OpenedStack,
-  { mode, declared, observed, allowedForRun }: PlanSources,
+  sources: PlanSources,
   {
     apps,
     flux,
     absentObjects,
   }: Pick<PlannedStack, "apps" | "flux"> & { absentObjects: readonly string[] },
 ) {
-  if (observed.api.state !== "ready") return undefined;
-  const kubeconfig = kubeconfigFor(
-    stack.clusterName,
-    apiServerUrl(observed.api.address),
-    kubernetesCredentials(stack.bundle),
-  );
+  const { mode, declared, observed, allowedForRun } = sources;
+  const helm = connectHelm(context, stack, sources);
+  if (!helm) return undefined;
   const upgradesKubernetes =
     findOutdatedKubernetes(declared.nodes, observed, declared.kubernetesVersion) !== undefined;
   // While Flux has never synced, the run corrects such a release, and a warning says so.
   const releases = stack.releases.filter((each) => !flux?.outdated.includes(releaseKeyOf(each)));
-  return planReleases(
-    connectApps(kubeconfig, { signal: context.signal }),
-    { ...stack, releases },
-    apps,
-    {
-      allow: [...stack.allow, ...allowedForRun],
-      allowedForRun,
-      hasEarlierWork:
-        upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
-      mayReadCluster: mode === "up" || !areFilesUntrusted(),
-      repository: stack.repository,
-      findLostMembers: lostMemberFinder(context),
-    },
-  );
+  return planReleases(helm, { ...stack, releases }, apps, {
+    allow: [...stack.allow, ...allowedForRun],
+    allowedForRun,
+    hasEarlierWork:
+      upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
+    mayReadCluster: mode === "up" || !areFilesUntrusted(),
+    repository: stack.repository,
+    findLostMembers: lostMemberFinder(context),
+  });
 }

@@ -1,16 +1,32 @@
-/** Decides whether a run upgrades a release to put back what was edited or deleted by hand. */
+/**
+ * Decides whether a run upgrades a release to put back what was edited or deleted by hand. Such an
+ * edit may be an urgent fix, so that needs an override.
+ */
 
-import { type Release, releaseKeyOf } from "../config/apps/types.ts";
+import { type KubernetesObject, type Release, releaseKeyOf } from "../config/apps/types.ts";
+import { overrideFor } from "../config/checks.ts";
+import {
+  type Allowed,
+  aboutRelease,
+  applyOverrides,
+  blocker,
+  type Finding,
+} from "../rollout/model/finding.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
+import { edit } from "../rollout/stop/remedy.ts";
 import { commandLine } from "../util/command-line.ts";
 import { abbreviate } from "../util/strings.ts";
 import type { Drift, DriftedObject } from "./drift.ts";
 
 /** What limits a run's repairs. */
-export interface RepairScope {
+export interface RepairScope extends Allowed {
   /** Whether a rollout is halted or was interrupted. An edit may then be what lets it finish. */
   readonly isUnfinished: boolean;
+  /** The releases that this rollout has changed. An edit of their files is a fix or a revert. */
+  readonly changed?: readonly string[];
   readonly confirmed: readonly Pick<Limits, "releases">[];
+  /** Renders a release's files, or returns undefined if that fails. Absent if no chart is at hand. */
+  readonly render?: (release: Release) => Promise<readonly KubernetesObject[] | undefined>;
 }
 
 /** What a run does about a release's drift. */
@@ -44,16 +60,24 @@ export function planRepair(
   ];
   if (applied.length === 0) return { warnings };
 
-  const keep = `To keep the change, make it in ${release.folder}/values.yaml.`;
-  const say = (text: string) => [...warnings, `${describeDrift(applied)}. ${text}`];
-  if (deployed.isReplaced)
-    return { restores: applied, warnings: say("The upgrade applies what your files declare.") };
+  if (deployed.isReplaced) return { restores: applied, warnings };
   const rollBack = `helm rollback -n ${release.namespace} ${release.name} ${deployed.number}`;
   const obstacle =
     findLastingObstacle(applied, rollBack) ?? findDelay(release, unread, scope, rollBack);
-  return obstacle
-    ? { warnings: say(`${obstacle} ${keep}`) }
-    : { restores: applied, warnings: say(`${commandLine("up")} puts that back. ${keep}`) };
+  if (!obstacle) return { restores: applied, warnings };
+  const keep = `To keep the change, make it in ${release.folder}/values.yaml.`;
+  return { warnings: [...warnings, `${describeDrift(applied)}. ${obstacle} ${keep}`] };
+}
+
+/** Blocks the upgrade that would undo a manual edit. With its override, the result is a warning. */
+export function guardManualEdit(release: Release, what: string, allowed: Allowed): Finding[] {
+  const name = releaseKeyOf(release);
+  const keep = edit(
+    `To keep the change, put it into the files in ${release.folder}, or set paused: true in ` +
+      "release.yaml there.",
+  );
+  const found = aboutRelease(name, blocker("manual-edit", what, keep));
+  return applyOverrides([found], allowed, name);
 }
 
 /** Says why no run puts these objects back, and what the user can do. */
@@ -80,16 +104,15 @@ function findLastingObstacle(
 function findDelay(
   release: Release,
   unread: readonly string[],
-  { isUnfinished, confirmed }: RepairScope,
+  { isUnfinished, confirmed, allow }: RepairScope,
   rollBack: string,
 ): string | undefined {
   if (isUnfinished)
-    return (
-      "It stays until the rollout has finished, and the run after that puts it back. If it keeps " +
-      `the rollout from finishing, run: ${rollBack}.`
-    );
+    return `It stays while the rollout is unfinished. If it keeps the rollout from finishing, run: ${rollBack}.`;
   if (unread.length > 0) return "It stays until all of the release's objects can be checked.";
-  if (confirmed.some(({ releases }) => !releases?.includes(releaseKeyOf(release))))
+  const name = releaseKeyOf(release);
+  const isAllowed = allow.includes(overrideFor("manual-edit", name));
+  if (isAllowed && confirmed.some(({ releases }) => !releases?.includes(name)))
     return "The preview did not show that, so only the next run puts it back.";
   return undefined;
 }

@@ -13,7 +13,7 @@ import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { RetryableError } from "../util/errors.ts";
 import { oneLine } from "../util/lines.ts";
 import type { AppsApi } from "./api.ts";
-import { describeObject, inNamespace, replacesPods } from "./diff.ts";
+import { compareObjects, describeObject, inNamespace, replacesPods } from "./diff.ts";
 import { isRejection } from "./dry-run.ts";
 import { type EditedField, findEditedFields, isPerson } from "./edited-fields.ts";
 import { findObject, isBuiltIn, type LiveManifest } from "./objects.ts";
@@ -64,9 +64,14 @@ const dataKinds = /^(Secret|PersistentVolume(Claim)?|Namespace|CustomResourceDef
 /**
  * Reads each object of a revision once. Only an object that differs costs further requests.
  *
+ * @param wanted - The objects to compare with, instead of the revision's own.
  * @throws {YAMLError} If only Helm can parse the revision's manifest.
  */
-export async function findDrift(client: AppsApi, deployed: Revision): Promise<Drift> {
+export async function findDrift(
+  client: AppsApi,
+  deployed: Revision,
+  wanted?: readonly KubernetesObject[],
+): Promise<Drift> {
   const { namespace, manifest = "", info } = decodeRevision(deployed);
   const times = (deployed.metadata.managedFields ?? []).map(({ time = "" }) => time);
   const last = { namespace, description: info?.description ?? "", time: times.sort().at(-1) ?? "" };
@@ -77,8 +82,39 @@ export async function findDrift(client: AppsApi, deployed: Revision): Promise<Dr
     if (!drifted) unread.push(describeObject(object, namespace));
     return drifted ?? [];
   };
-  const objects = await pMap(lastingObjectsIn(manifest, namespace), compare, { concurrency: 8 });
+  const objects = await pMap(wanted ?? lastingObjectsIn(manifest, namespace), compare, {
+    concurrency: 8,
+  });
   return { objects: objects.flat(), unread: unread.sort() };
+}
+
+/**
+ * Selects the manual edits that an upgrade to these objects would undo. An edit is kept if the new
+ * objects have it too. A deletion counts as preparation if the object's manifest changes, because
+ * only a new object can get another value in an immutable field.
+ */
+export async function selectUndone(
+  api: AppsApi,
+  deployed: Revision,
+  edits: readonly DriftedObject[],
+  rendered: readonly KubernetesObject[],
+): Promise<DriftedObject[]> {
+  const { namespace, manifest = "" } = decodeRevision(deployed);
+  const nameOf = (object: KubernetesObject) => describeObject(object, namespace);
+  const wanted = rendered
+    .map((object) => inNamespace(object, namespace))
+    .filter((each) => edits.some(({ object }) => object === nameOf(each)));
+  const changed = compareObjects(lastingObjectsIn(manifest, namespace), wanted, namespace).map(
+    ({ object }) => nameOf(object),
+  );
+  const { objects, unread } = await findDrift(api, deployed, wanted);
+  return edits.flatMap((edit) => {
+    if (edit.type === "creates") return changed.includes(edit.object) ? [] : edit;
+    if (unread.includes(edit.object)) return edit;
+    const remaining = objects.find(({ object }) => object === edit.object)?.paths ?? [];
+    const paths = edit.paths.filter((path) => remaining.includes(path));
+    return paths.length > 0 ? { ...edit, paths } : [];
+  });
 }
 
 /** Returns the objects that should exist. */

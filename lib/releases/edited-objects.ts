@@ -11,7 +11,10 @@ import {
 import { orUnknown } from "../rollout/model/wait.ts";
 import { contentDigestOf, type ServedObject } from "../rollout/observe/objects.ts";
 import type { EditedObject } from "../rollout/plan/sources.ts";
+import { isWorkloadName } from "../util/object-names.ts";
+import { valueAt } from "../util/values.ts";
 import { type AppsApi, appFieldManager } from "./api.ts";
+import { replacesPods } from "./diff.ts";
 import { objectsAfterRelease, prerequisitesOf } from "./observe.ts";
 
 /**
@@ -74,6 +77,30 @@ export async function findEditedObjects(
   return declared
     .filter((_, index) => isEdited[index])
     .map(({ object, release }) => ({ name: identityOf(object), release }));
+}
+
+/**
+ * Whether applying an object replaces the pods of a workload, according to a dry run.
+ *
+ * @throws {ClientError} If a request fails, or the API server rejects the object.
+ */
+export async function restartsPods(api: AppsApi, object: KubernetesObject): Promise<boolean> {
+  const result = isWorkloadName(identityOf(object)) && (await dryRun(api, object));
+  if (!result) return false;
+  const withSpecOf = (served: ServedObject) => ({ ...object, spec: valueAt(served, "spec") });
+  return replacesPods(withSpecOf(result.live), withSpecOf(result.applied));
+}
+
+/** Names the managed workloads whose pods the run replaces, or may replace. It changes nothing. */
+export async function findRestartedObjects(
+  api: AppsApi,
+  stack: Pick<Apps, "releases" | "manifests" | "namespaces">,
+): Promise<string[]> {
+  const objects = listManagedObjects(stack).map(({ object }) => object);
+  const restarts = await pMap(objects, (object) => orUnknown(restartsPods(api, object)), {
+    concurrency: 8,
+  });
+  return objects.filter((_, index) => restarts[index] !== false).map(identityOf);
 }
 
 /** Returns the declared namespaces as objects. */

@@ -12,6 +12,7 @@ import { adoptApps, filesToAdopt } from "./scenarios/adopt-apps.ts";
 import { installBootstrapRelease } from "./scenarios/bootstrap-release.ts";
 import { changeApps } from "./scenarios/change-apps.ts";
 import { verifyReleases } from "./scenarios/verify-releases.ts";
+import { keepToWindows } from "./scenarios/windows.ts";
 
 const manifest = (kind: string, name: string, fields = "", apiVersion = "v1") =>
   `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${fields}`;
@@ -167,6 +168,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
 
   await installBootstrapRelease(lab);
   await changeApps(lab);
+  await keepToWindows(lab);
   await verifyReleases(lab);
   await adoptApps(lab);
 });

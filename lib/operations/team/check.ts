@@ -32,6 +32,7 @@ import {
   type Following,
   finishedOf,
   finishedRecord,
+  isOfPausedRelease,
   listUntried,
   readHistory,
   recordRun,
@@ -93,7 +94,8 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
       return { findings: applyOverrides(findings, allowed), records: { applied }, isRevert };
 
     const own = state.read(finishedRecord);
-    const files = digestFiles(projectRoot, inputs.all);
+    const brought = inputs.all.filter((file) => !isOfPausedRelease(planned.stack, file));
+    const files = digestFiles(projectRoot, brought);
     const next = finishedOf(planned.stack, files, own, pausedFileTest(projectRoot, cluster));
     const changesManifest = Object.keys({ ...own?.files, ...next.files }).some(
       (file) => manifestTest(inputs)(file) && own?.files[file] !== next.files[file],

@@ -95,10 +95,16 @@ export function finishedOf(
   previous: Finished | undefined,
   isPaused: (file: string) => boolean = () => false,
 ): Finished {
+  const isUntried = (file: string) => isPaused(file) || isOfPausedRelease(stack, file);
   const files = Object.fromEntries([
-    ...Object.entries(digests).filter(([file]) => !isPaused(file)),
-    ...Object.entries(previous?.files ?? {}).filter(([file]) => isPaused(file)),
+    ...Object.entries(digests).filter(([file]) => !isUntried(file)),
+    ...Object.entries(previous?.files ?? {}).filter(([file]) => isUntried(file)),
   ]);
+  const charts = stack.releases.flatMap((release) => {
+    const name = releaseKeyOf(release);
+    const version = release.paused ? previous?.charts[name] : release.version;
+    return version ? [[name, version] as const] : [];
+  });
   const nodes = stack.nodes.filter(({ paused }) => !paused);
   return {
     files,
@@ -108,9 +114,13 @@ export function finishedOf(
       talos: [...new Set(nodes.map((node) => talosVersionOf(stack, node)))].sort(),
       kubernetes: stack.kubernetesVersion,
     }),
-    charts: Object.fromEntries(stack.releases.map((each) => [releaseKeyOf(each), each.version])),
+    charts: Object.fromEntries(charts),
   };
 }
+
+/** Whether a file has the chart or the values of a release that runs leave as it is. */
+export const isOfPausedRelease = ({ releases }: Pick<Stack, "releases">, file: string) =>
+  releases.some(({ paused, files }) => paused && files?.includes(file));
 
 /** Returns `before` for a run with these files. Only the last change can be reverted. */
 function revertsAfter(previous: Finished, files: Digests): Digests {

@@ -9,7 +9,7 @@ import type { Stop, StopNode } from "../stop/stop.ts";
  * What a finding does to the run.
  *
  * - `refusal`: the run changes nothing, because something is certain to break.
- * - `blocker`: a node needs the user's decision. The run does everything else, and then fails.
+ * - `blocker`: a node or a release needs the user's decision. The run does the rest, and then fails.
  * - `warning`: the run goes on.
  */
 export type Severity = "refusal" | "blocker" | "warning";
@@ -128,11 +128,11 @@ export const refusedStopOf = (node: StopNode, refusals: readonly Finding[]): Sto
   remedies: refusals.flatMap(({ remedies }) => remedies),
 });
 
-const withHostnames = ({ hostnames, message }: Finding) =>
-  hostnames.length > 0 ? `${hostnames.join(", ")}: ${message}` : message;
+const withSubject = ({ hostnames, release, message }: Finding) =>
+  [release ?? hostnames.join(", "), message].filter(Boolean).join(": ");
 
 export const blockedStopOf = (blockers: readonly Finding[]): Stop => ({
   code: "blocked",
-  facts: blockers.map((each) => labeled(each, withHostnames(each))),
+  facts: blockers.map((each) => labeled(each, withSubject(each))),
   remedies: blockers.flatMap(({ remedies }) => remedies),
 });

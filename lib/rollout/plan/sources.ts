@@ -50,8 +50,22 @@ export interface PlanSources {
   readonly editedObjects?: readonly EditedObject[];
   /** Those of `Declared.apps` that Pulumi keeps up to date, and that are not in the cluster. */
   readonly absentApps?: readonly string[];
+  /** Present if the stack has maintenance windows, and none is open. */
+  readonly closedWindow?: ClosedWindow;
   /** The steps in Pulumi's state, which only the end of a preview can read. */
   readonly record?: readonly RecordedStep[];
+}
+
+/** What decides which work waits for the next maintenance window. */
+export interface ClosedWindow {
+  /** In seconds since the Unix epoch. */
+  readonly opensAt: number;
+  /** The managed workloads whose pods the run would replace, in the form of util/object-names.ts. */
+  readonly restartedObjects?: readonly string[];
+  /** The releases that go back to what ran before their last upgrade. */
+  readonly revertedReleases?: readonly string[];
+  /** Whether the files only undo the last change that was applied. */
+  readonly isRevert?: boolean;
 }
 
 /** A Kubernetes object that differs from its file. */
@@ -97,7 +111,10 @@ export const allowedNamesOf = ({ declared, allowedForRun }: PlanSources) => [
 /** Returns the YAML of the schematics that are declared, recorded or running, by ID. */
 export function knownSchematicsOf(sources: PlanSources): Map<string, string> {
   const { declared, runningSchematics = [], record = [] } = sources;
-  const nodes = [...declared.nodes, ...recordedNodesIn(record)];
+  // A node that waits for a window is declared with its running schematic, whose YAML may be unknown.
+  const nodes = [...declared.nodes, ...recordedNodesIn(record)].filter(
+    ({ schematic }) => schematic,
+  );
   return new Map([
     ...nodes.map((node) => [node.schematicId, node.schematic] as const),
     ...runningSchematics,

@@ -15,7 +15,8 @@ export async function changeApps(lab: Lab): Promise<void> {
       JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata, data }),
     );
   const release = "repository: https://charts.example.com\nchart: sample\nversion: 1.0.0\n";
-  lab.write(`${folder}/release.yaml`, `${release}lifecycle: managed\ntimeout: 15\n`);
+  const managed = `${release}lifecycle: managed\ntimeout: 15\n`;
+  lab.write(`${folder}/release.yaml`, managed);
   lab.write(`${folder}/values.yaml`, "data: { a: '1' }\n");
   declare({ dropped: "1", changed: "1" });
   await lab.configure({}); // Makes the lab provide the chart.
@@ -37,26 +38,33 @@ export async function changeApps(lab: Lab): Promise<void> {
     expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
   });
 
-  await step(
-    "a manual edit or deletion of a release's object is previewed and undone",
-    async () => {
-      await lab.kubectl(
-        "-nkube-system",
-        "patch",
-        "configmap/sample",
-        '--patch={"data":{"fixed":"2"}}',
-      );
-      expect
-        .soft(await lab.run("pulumi", "preview"))
-        .toMatch(/ConfigMap\s+sample\s+was\s+edited\s+by\s+hand\s+\(data\.fixed\)/);
-      await lab.up();
-      expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
+  await step("a manual edit stays, also while the release is paused with new values", async () => {
+    const patch = '--patch={"data":{"fixed":"2"}}';
+    await lab.kubectl("-nkube-system", "patch", "configmap/sample", patch);
+    declare({ changed: "3" });
+    expect
+      .soft(await lab.expectUpFails())
+      .toMatch(/manual-edit.*ConfigMap\s+sample\s+was\s+edited\s+by\s+hand\s+\(data\.fixed\)/s);
+    expect.soft((await get("configmap/shared")).data.changed).toBe("3");
 
-      await lab.kubectl("-nkube-system", "delete", "configmap/sample");
-      await lab.up();
-      expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
-    },
-  );
+    lab.write(`${folder}/release.yaml`, `${managed}paused: true\n`);
+    lab.write(`${folder}/values.yaml`, "data: { a: '2' }\n");
+    await lab.up();
+    expect.soft(await lab.expectHealthy()).toMatch(/sample .* paused.*edited by hand/s);
+    expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "2" });
+    lab.write(`${folder}/release.yaml`, managed);
+    lab.remove(`${folder}/values.yaml`);
+  });
+
+  await step("the override puts back an edited object, and a deleted one", async () => {
+    const override = { PHOEBE_ALLOW: "check/manual-edit/kube-system/sample" };
+    await lab.up(override);
+    expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
+
+    await lab.kubectl("-nkube-system", "delete", "configmap/sample");
+    await lab.up(override);
+    expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
+  });
 
   await step("reverting a failed upgrade repairs the release, also after a refresh", async () => {
     lab.write(`${folder}/values.yaml`, "data: { bad: '1' }\nneverReady: true\n");

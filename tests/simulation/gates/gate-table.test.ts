@@ -39,7 +39,8 @@ const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
     sim.stack.patch("auditTypo", "c1");
     sim.drift("c1", "auditTypo");
   },
-  window: ({ stack, cluster }) => {
+  window: ({ stack, cluster, user }) => {
+    user.plansForWindows = false;
     const hour = new Date(cluster.scheduler.now * 1000).getUTCHours();
     stack.windows = [{ start: `0 ${(hour + 12) % 24} * * *`, duration: "4h", timezone: "UTC" }];
   },

@@ -9,6 +9,8 @@ import type { ReleaseSpec } from "../../../lib/rollout/model/declared.ts";
 export interface SimulatedRelease extends ReleaseSpec {
   /** What Helm does to the cluster in the next run. Absent if the release's files are applied. */
   edit?: () => unknown;
+  /** Whether its edit replaces no pod. */
+  keepsPods?: boolean;
   /** The version that `declareChart` has put into its files. */
   chart?: Chart;
   /** The value in its files for its DaemonSets, if it sets one. */

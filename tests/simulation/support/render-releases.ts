@@ -45,5 +45,13 @@ export async function planEditedReleases(
   };
   const findings = (await Promise.all(edited.map(check))).flat();
   const allowed = { allow: allowedIn(context), allowedForRun };
-  return { changes: [], findings: applyOverrides(findings, allowed) };
+  // Only the windows depend on what a release's change restarts.
+  const changes = (context.cluster.windows ? edited : []).map(({ name, keepsPods }) => ({
+    name,
+    from: "1.0.0",
+    to: "1.0.0",
+    values: [],
+    effect: [{ type: keepsPods ? "changes" : "restarts", object: "its workload" } as const],
+  }));
+  return { changes, findings: applyOverrides(findings, allowed) };
 }

@@ -1,6 +1,7 @@
 /** A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
 
 import { isDeepStrictEqual } from "node:util";
+import { findNextOpening } from "../../../lib/config/maintenance.ts";
 import { rebootNodes, selectNodes } from "../../../lib/operations/reboot.ts";
 import { removeNode } from "../../../lib/operations/remove-node.ts";
 import { resetCluster } from "../../../lib/operations/reset.ts";
@@ -35,6 +36,7 @@ import {
 import { StopError } from "../../../lib/rollout/stop/error.ts";
 import { orderRemedies, type Remedy } from "../../../lib/rollout/stop/remedy.ts";
 import { remediesOf, type Stop } from "../../../lib/rollout/stop/stop.ts";
+import { planUntilWindow } from "../../../lib/rollout/until-window.ts";
 import { fromState, resultFormat, settingsFormat } from "../../../lib/steps/stored.ts";
 import { UserError } from "../../../lib/util/errors.ts";
 import { redact, redactValues } from "../../../lib/util/redact.ts";
@@ -114,6 +116,8 @@ export class SimulatedUser {
   eraseData: readonly string[] = [];
   /** If false, stops are left to the gates, as if they had appeared after the `preflight` step. */
   looksForStops = true;
+  /** If false, a closed window is left to the gates, as if it had closed after the plan. */
+  plansForWindows = true;
   /** The stops of all of its commands. */
   readonly stops: Stop[] = [];
   /** Whether its last command was a `pulumi up` that has succeeded. */
@@ -163,6 +167,7 @@ export class SimulatedUser {
     return this.#run("status", declared, {}, (run) =>
       this.#spawn(run, "status", async (context) => {
         const planned = await planRun(context, declared, "preview");
+        Object.assign(planned, this.#readWindow(context, declared));
         const status = await readStatus(context, declared, planned);
         this.#oracle.onAdvice(run, [...status.remedies, ...adviceIn(status.plan)]);
         show?.(status);
@@ -178,7 +183,8 @@ export class SimulatedUser {
       await this.#spawn(run, "plan", async (context) => {
         const confirmed = preview ? [preview.limits] : [];
         const sources = await this.#observe(context, declared, "up", confirmed);
-        planned = { ...sources, plan: planFrom(sources) };
+        planned = await planUntilWindow(context, { ...sources, plan: planFrom(sources) });
+        Object.assign(run, { declared: planned.declared });
         this.#recordPlan(run, planned.plan);
         run.planLines = formatPlan(planned.plan);
         run.onEvent = this.follow?.(planned);
@@ -369,9 +375,15 @@ export class SimulatedUser {
     const { releases } = this.#stack;
     return {
       ...sources,
+      ...this.#readWindow(args[0], sources.declared),
       releases: await planEditedReleases(args[0], this.#cluster, releases, sources),
       editedReleases: releases.filter(({ edit }) => edit).map(({ name }) => name),
     };
+  }
+
+  #readWindow({ clock }: Pick<Context, "clock">, { cluster }: Declared) {
+    const opening = findNextOpening(cluster.windows ?? [], clock.now());
+    return opening && this.plansForWindows && { closedWindow: { opensAt: Number(opening) / 1000 } };
   }
 
   /** Starts each step as soon as its dependencies have ended. Returns the names of the steps. */
@@ -403,11 +415,8 @@ export class SimulatedUser {
     if (run.outcome !== "succeeded" || !release || !planned.editedReleases?.includes(name)) return;
     run.steps.push(name);
     await this.#spawn(run, name, async (context, process) => {
-      await beginRelease({ ...context, runId }, planned, {
-        name,
-        version: "1.0.0",
-        isInstall: false,
-      });
+      const change = { name, version: "1.0.0", isInstall: false };
+      await beginRelease({ ...context, runId }, planned, change, !release.keepsPods);
       process.trace(`> helm upgrade ${name}`);
       this.#oracle.onRelease(process);
       run.changes.push(`helm ${name}`);

@@ -3,7 +3,8 @@ import { describe, expect, test } from "vitest";
 import type { Release } from "../../../lib/config/apps/types.ts";
 import { describeRevision, type RepairScope } from "../../../lib/releases/drift-repair.ts";
 import { listEdited, observeApps } from "../../../lib/releases/observe.ts";
-import { planReleases } from "../../../lib/releases/plan.ts";
+import { assertUpgradePasses, planReleases } from "../../../lib/releases/plan.ts";
+import { formatFinding } from "../../../lib/rollout/format/plan.ts";
 import { formatReleases } from "../../../lib/rollout/format/releases.ts";
 import {
   byFlux,
@@ -77,6 +78,8 @@ async function planFor(
   const apps = await observeApps(clients.api, stack, {
     isUnfinished: false,
     confirmed: [],
+    allow: ["check/manual-edit/system/app"],
+    allowedForRun: [],
     ...scope,
   });
   const options = { allow: [], allowedForRun: [], hasEarlierWork: false, mayReadCluster: true };
@@ -87,13 +90,14 @@ async function planFor(
     upgrade: replaces && describeRevision(replaces, restores),
     lines: formatReleases(changes),
     edited: listEdited(apps),
-    warnings: apps.warnings.join("\n"),
+    warnings: [...apps.warnings, ...apps.refusals.map(formatFinding)].join("\n"),
+    isHeld: observed?.lifecycle === "managed" ? observed.isHeld : undefined,
   };
 }
 const nothing = { upgrade: undefined, lines: [], edited: [], warnings: "" };
 const onlyShown = (text: RegExp) => ({ ...nothing, warnings: expect.stringMatching(text) });
 
-describe("an upgrade puts back", () => {
+describe("with the override, an upgrade puts back", () => {
   test("an edited field, whose path is shown without its value", async () => {
     const clients = cluster([workload()], [newImage]);
     const plan = await planFor(clients);
@@ -279,7 +283,7 @@ describe("no drift is", () => {
 
 describe("drift is only shown", () => {
   test.each([
-    ["during a halt", { isUnfinished: true }, /has finished.*helm rollback -n system app 4/],
+    ["during a halt", { isUnfinished: true }, /is unfinished.*helm rollback -n system app 4/],
     ["if the preview lacked it", { confirmed: [{ releases: ["system/app"] }, {}] }, /did not show/],
   ])("%s", async (_, scope, text) => {
     expect(await planFor(cluster([workload()], [newImage]), scope)).toEqual(onlyShown(text));
@@ -329,11 +333,62 @@ test("an update puts back what its preview has shown", async () => {
   expect((await planFor(cluster([workload()], [newImage]), { confirmed })).upgrade).toBeDefined();
 });
 
-test("an edit of the files goes ahead during a halt, and shows what it overwrites", async () => {
-  const clients = cluster([workload()], [newImage]);
-  const { lines, warnings } = await planFor(clients, { isUnfinished: true }, { values: { a: 1 } });
-  expect(lines[0]).toContain("values: restarts Deployment dns");
-  expect(warnings).toMatch(/edited by hand.*applies what your files declare/);
+describe("without the override", () => {
+  const blocked = {
+    ...nothing,
+    isHeld: true,
+    warnings: expect.stringMatching(
+      /^\[manual-edit].*paused: true.*check\/manual-edit\/system\/app/s,
+    ),
+  };
+  const values = { values: { a: 1 } };
+  const rendering = (...objects: Manifest[]) => ({ allow: [], render: async () => objects });
+
+  test.each([
+    ["an edited field", [newImage]],
+    ["a deleted object", []],
+  ])("%s stays, and blocks its release", async (_, live) => {
+    expect(await planFor(cluster([workload()], live), { allow: [] })).toEqual(blocked);
+    const plan = await planFor(cluster([workload()], live), rendering(workload()), values);
+    expect(plan).toEqual(blocked);
+  });
+
+  test("an upgrade whose chart cannot be rendered is blocked", async () => {
+    const scope = { allow: [], render: async () => undefined };
+    expect(await planFor(cluster([workload()], [newImage]), scope, values)).toEqual(blocked);
+  });
+
+  test.each([
+    ["has the manual edit too", [newImage]],
+    ["changes an object that was deleted for that", []],
+  ])("an upgrade goes ahead if it %s", async (_, live) => {
+    const scope = rendering(workload({ image: "hunter2" }));
+    const { upgrade, warnings } = await planFor(cluster([workload()], live), scope, values);
+    expect([upgrade, warnings]).toEqual([expect.any(String), ""]);
+  });
+
+  test("the fix of a release that has halted the rollout goes ahead", async () => {
+    const scope = { ...rendering(workload()), isUnfinished: true };
+    const plan = (changed: string[]) =>
+      planFor(cluster([workload()], [newImage]), { ...scope, changed }, values);
+    expect((await plan(["system/app"])).lines[0]).toContain("values: restarts Deployment dns");
+    expect(await plan(["system/other"])).toEqual(blocked);
+  });
+
+  test("an edit since the plan stops the upgrade", async () => {
+    const release = declaredRelease({ version: "2.0.0", ...values });
+    await expect(
+      assertUpgradePasses(cluster([workload()], [newImage]), release, []),
+    ).rejects.toThrow("[manual-edit]");
+  });
+});
+
+test("a paused release keeps a manual edit, and gets no edit of its files", async () => {
+  const declared = { paused: true, values: { a: 1 } };
+  expect(await planFor(cluster([workload()], [newImage]), {}, declared)).toEqual({
+    ...onlyShown(/^system\/app: is paused/),
+    isHeld: true,
+  });
 });
 
 test("a manifest that only Helm can parse blocks nothing", async () => {

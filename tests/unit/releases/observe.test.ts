@@ -211,3 +211,19 @@ describe("a Secret that only looks like a Helm record", () => {
     expect(warnings.join()).toContain("has the status unknown");
   });
 });
+
+test.each([
+  ["the values before the last upgrade", ["a", "b"], true],
+  ["older values", ["a", "b", "c"], undefined],
+  ["a change that the last upgrade has reverted", ["b", "a", "b"], undefined],
+])("whether it is a revert to declare %s", async (_, modes, isRevert) => {
+  const revisions = modes.map((mode, index) =>
+    revision(index + 1, index === modes.length - 1 ? "deployed" : "superseded", {
+      ...byProvider,
+      config: { mode },
+    }),
+  );
+  const stack = stackWith({ version: "2.0.0", values: { mode: "a" } });
+  const { releases } = await observeApps(fakeClients(revisions).api, stack);
+  expect(releases.get("system/app")).toHaveProperty("isRevert", isRevert);
+});

@@ -69,7 +69,8 @@ async function planFor(
 ) {
   const releases = [declaredRelease({ version: "2.0.0", values: { replicas: 3 }, ...declared })];
   const stack = { clusterName: "home", releases, manifests: [] };
-  const apps = await observeApps(clients.api, stack);
+  const scope = { ...allowing(), ...options, isUnfinished: false, confirmed: [] };
+  const apps = await observeApps(clients.api, stack, options.allow && scope);
   const { changes, findings } = await planReleases(clients, stack, apps, {
     ...allowing(),
     hasEarlierWork: false,
@@ -80,9 +81,10 @@ async function planFor(
   return {
     lines: formatReleases(changes),
     refusals: withSeverity("refusal", findings).map(formatFinding).join("\n"),
-    warnings: [...apps.warnings, ...withSeverity("warning", findings).map(formatFinding)].join(
-      "\n",
-    ),
+    warnings: [
+      ...apps.warnings,
+      ...[...apps.refusals, ...withSeverity("warning", findings)].map(formatFinding),
+    ].join("\n"),
   };
 }
 const allowing = (...forRun: string[]) => ({ allow: forRun, allowedForRun: forRun });
@@ -224,7 +226,7 @@ describe("the check right before an upgrade", () => {
 
   test("passes despite a warning", async () => {
     const skipsMinor = declaredRelease({ version: "2.3.0" });
-    await expect(assertUpgradePasses(upgrading([], []), skipsMinor, [])).resolves.toBeUndefined();
+    await expect(assertUpgradePasses(upgrading([], []), skipsMinor, [])).resolves.toBeDefined();
   });
 });
 
@@ -385,17 +387,23 @@ describe("a deletion", () => {
 });
 
 describe("a revision that someone else has deployed", () => {
-  function planAfter(options: Parameters<typeof revision>[2]) {
+  function planAfter(options: Parameters<typeof revision>[2], ...allow: string[]) {
     const own = ["old", "new"].map((mode, index) =>
       revision(index + 1, "superseded", { ...byProvider, config: { mode } }),
     );
     const clients = fakeClients([...own, revision(3, "deployed", options)]);
     clients.helm.dryRun.mockResolvedValue("");
-    return planFor(clients, { values: { mode: "new" } });
+    return planFor(clients, { values: { mode: "new" } }, allowing(...allow));
   }
 
-  test("is replaced if it is a rollback", async () => {
+  test("blocks its release if it is a rollback", async () => {
     const { lines, warnings } = await planAfter({ config: { mode: "old" } });
+    expect([lines, warnings]).toEqual([[], expect.stringMatching(/^\[manual-edit].*revision 3/)]);
+  });
+
+  test("is replaced with the override", async () => {
+    const override = "check/manual-edit/system/app";
+    const { lines, warnings } = await planAfter({ config: { mode: "old" } }, override);
     expect(lines).toContain('  mode: "old" → "new"');
     expect(warnings).toContain("changed outside of phoebe, in revision 3");
   });
@@ -473,9 +481,7 @@ test("YAML that only Helm accepts needs the override", async () => {
   clients.helm.dryRun.mockResolvedValue('data:\n  a: "x\n  y"');
   const override = "check/unrendered-chart/system/app";
   expect((await planFor(clients)).refusals).toContain(override);
-  await expect(
-    assertUpgradePasses(clients, declaredRelease(), [override]),
-  ).resolves.toBeUndefined();
+  await expect(assertUpgradePasses(clients, declaredRelease(), [override])).resolves.toBeDefined();
 });
 
 describe("a release that was adopted from Helm", () => {

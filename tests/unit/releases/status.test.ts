@@ -92,6 +92,10 @@ test("a field that was edited by hand is named, without its value", async () => 
   expect(status.state).toBe("different");
   expect(status.problems.join()).toContain("Secret git was edited by hand (metadata.labels.tier)");
   expect(JSON.stringify(status)).not.toContain("hunter2");
+  expect(await statusIn(api, { paused: true })).toMatchObject({
+    state: "paused",
+    problems: [expect.stringMatching(/edited by hand.*while it is paused/)],
+  });
 });
 
 test("a release whose Deployment has no pods is not ready", async () => {
