@@ -134,8 +134,6 @@ export function talosctlStandIn(): Tool {
   const tag = `${version} (the lab's stand-in, which runs talosctl ${runs.version})`;
   const lines = [
     `[ "$1 $2" != "version --client" ] || { echo ${quote(`Tag: ${tag}`)}; exit; }`,
-    // upgrade-k8s refuses a Talos that it does not know. See reportedVersion in machine/newer.go.
-    `for word; do [ "$word" != upgrade-k8s ] || set -- "$@" --cluster=lab-stand-in; done`,
     `exec ${quote(programOf(runs))} "$@"`,
   ];
   const digest = createHash("sha256").update(lines.join("\n")).digest("hex").slice(0, 8);

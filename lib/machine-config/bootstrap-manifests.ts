@@ -1,7 +1,7 @@
 /**
  * Bootstrap manifests are the Kubernetes objects in a control plane node's machine config. Talos
- * creates each object once, and never updates it. `talosctl upgrade-k8s` applies all of them again,
- * and rollout/actions/update-manifests.ts those that an edit has changed.
+ * creates each object once, and never updates it. rollout/actions/update-manifests.ts applies all
+ * of them again in a Kubernetes upgrade, and otherwise those that an edit has changed.
  */
 
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./addons.ts";

@@ -15,6 +15,3 @@ export const tagPattern = /:(v\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)/;
 
 /** Returns the Kubernetes version in an image's tag, if it has one. */
 export const versionOfImage = (image = "") => tagPattern.exec(image)?.[1];
-
-/** Returns an image's reference without its tag and its digest. */
-export const repositoryOf = (image: string) => image.replace(/(:[^/@]*)?(@.*)?$/, "");

@@ -12,14 +12,14 @@ import { TrafficClient } from "./traffic-client.ts";
 const older = { talosVersion: "v1.13.3", talosContract: "v1.13", kubernetesVersion: "v1.36.3" };
 const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
 
-/** `talosctl upgrade-k8s` has finished, and the last control plane node's config step is to come. */
-const afterKubernetesUpgrade = /changing .*kubelet/;
+/** Every API server is upgraded, and the manifests are to come. */
+const afterKubernetesUpgrade = /updating Namespace kept/;
 
 /**
- * The output at which each run is killed: while talosctl installs Talos, while it upgrades
- * Kubernetes, and right after that upgrade. The simulation kills runs at all other points.
+ * The output at which each run is killed: while talosctl installs Talos, after the first API server,
+ * and during the manifests. The simulation kills runs at all other points.
  */
-const killPoints = [/installing Talos/, /updating "kube-apiserver"/, afterKubernetesUpgrade];
+const killPoints = [/installing Talos/, /apiServer.image on up-c2/, afterKubernetesUpgrade];
 
 const manifestsPatch = "patches/controller/manifests.yaml";
 

@@ -1,11 +1,6 @@
 /** The clauses that lead from empty machines to a cluster of c1 and w1. */
 import { expect } from "vitest";
-import {
-  authenticatedRequests,
-  expectFailures,
-  kubernetesUpgradeOf,
-  maintenanceRequests,
-} from "./requests.ts";
+import { authenticatedRequests, expectFailures, maintenanceRequests } from "./requests.ts";
 import { type Clauses, serviceOf, serviceProblemsOf, until } from "./subject.ts";
 
 const components = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -178,15 +173,24 @@ export const bringUp: Clauses = {
     );
   },
 
-  async "a Kubernetes upgrade rewrites the control plane's images, but not the kubelet's"(subject) {
+  async "new images in a config give the node new static pods and manifests"(subject) {
     const { talos, c1, eventually } = subject;
-    const kubernetesUpgrade = kubernetesUpgradeOf(subject.versions);
-    // talosctl gives up at once while the API server is starting or lists no Nodes.
-    await eventually(() => talos.upgradeKubernetes(c1.address, kubernetesUpgrade));
-    const { active, persisted } = await talos.configs(c1.address);
-    const images = active.match(/kube[a-z-]+:v[\d.]+/g);
-    for (const name of components) expect(images).toContain(`${name}:${kubernetesUpgrade.to}`);
-    expect(images).toContain(`kubelet:${kubernetesUpgrade.from}`);
-    expect(persisted).toBe(active);
+    const [from, to] = subject.versions.kubernetes;
+    const versionsOfPods = async () =>
+      new Map((await talos.staticPods(c1.address)).map(({ name, versions }) => [name, versions]));
+    const before = await versionsOfPods();
+    const config = [...components, "kube-proxy"].reduce(
+      (text, name) => text.replaceAll(`${name}:${from}`, `${name}:${to}`),
+      (await talos.configs(c1.address)).active,
+    );
+    await talos.applyConfig(c1.address, config, { mode: "no-reboot" });
+    await eventually(async () => {
+      const after = await versionsOfPods();
+      for (const name of components) {
+        expect(after.has(name)).toBe(true);
+        expect(after.get(name)).not.toEqual(before.get(name));
+      }
+      expect(JSON.stringify(await talos.manifests(c1.address))).not.toContain(`kube-proxy:${from}`);
+    });
   },
 };

@@ -13,16 +13,9 @@ type Infallible = "probe" | "apiServerState" | "proxyTo";
 type MaintenanceOnly = "maintenanceStage" | "machineFacts" | "existingInstallation";
 
 /** The arguments of the contract's Kubernetes upgrade. */
-export const kubernetesUpgradeOf = ({ kubernetes: [from, to] }: Subject["versions"]) => ({
-  from,
-  to,
-  repositories: {},
-  onProgress: () => {},
-});
-
 /** One request per method that uses credentials. The type makes a new method a compile error. */
 export function authenticatedRequests(
-  { talos, folder, versions }: Subject,
+  { talos, folder }: Subject,
   { address, role, machineConfig, installerImage }: NodeSpec,
 ): Record<Exclude<keyof TalosClient, Infallible | MaintenanceOnly>, Request> {
   const partitions = [{ label: "EPHEMERAL", device: "/dev/sda4" }];
@@ -90,7 +83,6 @@ export function authenticatedRequests(
     bootstrap: () => talos.bootstrap(address),
     disarmEtcdAlarms: () => talos.disarmEtcdAlarms(address),
     removeEtcdMember: () => talos.removeEtcdMember(address, "0123456789abcdef"),
-    upgradeKubernetes: () => talos.upgradeKubernetes(address, kubernetesUpgradeOf(versions)),
   };
 }
 

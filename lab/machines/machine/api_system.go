@@ -31,10 +31,10 @@ var errNoCRI = status.Error(
 )
 
 // Version returns the running Talos version.
-func (s *server) Version(ctx context.Context, _ *emptypb.Empty) (*machine.VersionResponse, error) {
+func (s *server) Version(context.Context, *emptypb.Empty) (*machine.VersionResponse, error) {
 	return &machine.VersionResponse{Messages: []*machine.Version{{
 		Version: &machine.VersionInfo{
-			Tag: s.reportedVersion(ctx), GoVersion: "simulated", Os: "linux", Arch: s.Arch,
+			Tag: s.build.Version, GoVersion: "simulated", Os: "linux", Arch: s.Arch,
 		},
 		Platform: &machine.PlatformInfo{Name: "metal", Mode: "metal"},
 		Features: &machine.FeaturesInfo{Rbac: true},

@@ -7,7 +7,6 @@ package machine
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -25,27 +24,12 @@ import (
 	"golang.org/x/mod/semver"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"phoebe.dev/lab/machines/factory"
 )
 
 func (t *runningTalos) isNewer() bool { return factory.IsNewerTalos(t.build.Version) }
-
-// clusterHeader has the value of talosctl's --cluster, which is meant for proxies.
-const clusterHeader = "context"
-
-// reportedVersion returns the version for a client. The lab's stand-in for a newer talosctl marks the
-// calls of upgrade-k8s, which refuses a Talos that its library does not know, and gets the library's.
-func (t *runningTalos) reportedVersion(ctx context.Context) string {
-	cluster := metadata.ValueFromIncomingContext(ctx, clusterHeader)
-	if t.isNewer() && slices.Contains(cluster, "lab-stand-in") {
-		return gendata.VersionTag
-	}
-
-	return t.build.Version
-}
 
 // partialConfig is a config of which the simulator understands only a part. Its Bytes are complete.
 type partialConfig struct {

@@ -62,9 +62,8 @@ func isAuthorized(ctx context.Context, method string) bool {
 // withClientMetadata passes on the client's roles, and the headers that the simulator reads.
 func withClientMetadata(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, metadata.MD{
-		rolesHeader:   clientRoles(ctx),
-		redactHeader:  metadata.ValueFromIncomingContext(ctx, redactHeader),
-		clusterHeader: metadata.ValueFromIncomingContext(ctx, clusterHeader),
+		rolesHeader:  clientRoles(ctx),
+		redactHeader: metadata.ValueFromIncomingContext(ctx, redactHeader),
 	})
 }
 

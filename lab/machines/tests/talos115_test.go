@@ -308,7 +308,6 @@ func TestTalos114KeepsEtcdUntilItsUpgrade(t *testing.T) {
 	l.awaitOutput("kube-apiserver", "get", "staticpods")
 
 	require.Contains(t, l.talosctl("version"), talos115)
-	require.NotContains(t, l.talosctl("version", "--cluster=lab-stand-in"), talos115)
 
 	for _, read := range []struct{ talosconfig, mode, kind, outcome string }{
 		{"reader", "", k8s.StaticPodType, "not authorized"},

@@ -45,7 +45,7 @@ export async function recordObjects(
   isOfTalos?: true,
 ): Promise<void> {
   const record = async () => {
-    const objects = await pMap(names, (name) => describe(context, name, isOfTalos), {
+    const objects = await pMap(names, (name) => describeObject(context, name, isOfTalos), {
       concurrency: 8,
     });
     await recordReleases(context, peers, objects);
@@ -66,7 +66,11 @@ export async function recordObjects(
 }
 
 /** Describes an object right before its change, for the baseline. */
-async function describe(context: Context, name: string, isOfTalos?: true): Promise<ChangedRelease> {
+export async function describeObject(
+  context: Context,
+  name: string,
+  isOfTalos?: true,
+): Promise<ChangedRelease> {
   // A conversion webhook may be down. The object then counts as neither new nor undone.
   // Talos's objects may be secret, and are undone when the machine config is.
   const digests = (isOfTalos ? undefined : await readObjectDigests(context, name)) ?? ["unknown"];

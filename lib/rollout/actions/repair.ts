@@ -59,7 +59,7 @@ export async function repairNodes(
     }
   };
 
-  const precedesDowngrade = approval.downgradesKubernetes;
+  const precedesDowngrade = approval.kubernetesUpgrade?.isDowngrade === true;
   for (const [index, repair] of repairs.entries()) {
     if (repair === reinstalls[0]) await reinstallAll();
     // A repair without an impact, such as a mere verification, cannot fix another node's fault.

@@ -5,7 +5,7 @@
 
 import type { SystemState } from "../../clients/talos/api.ts";
 import { whileNodesDiffer } from "../../config/overrides.ts";
-import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { controlPlaneVersionsIn, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { roleIn } from "../../machine-config/parse.ts";
 import { type EtcdData, wayBackOf } from "../../machine-config/way-back.ts";
 import { commandLine } from "../../util/command-line.ts";
@@ -39,13 +39,14 @@ import { command, edit, type Remedy, type Revert, repair, undoReleases } from ".
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { placesOf } from "./compared.ts";
 import { type Damage, firstAdviceFor, type Regression } from "./regressions.ts";
+import { onlyChangesVersions, replacedVersionsOf } from "./reverts.ts";
 
 /** What each changed node runs now, by hostname. A node that did not answer is missing. */
 export type RunningSystems = ReadonlyMap<string, SystemState>;
 
 /**
- * Lists the changes that have reached their nodes. A Kubernetes upgrade is recorded for the whole
- * control plane before it begins, so it is listed only for the nodes whose config has the new
+ * Lists the changes that have reached their nodes. The manifests of a Kubernetes upgrade are recorded
+ * for the whole control plane, and are listed only for the nodes whose config has the new
  * version, or that did not answer.
  */
 export function findChanged(
@@ -173,11 +174,14 @@ function listUpgrades(changes: readonly RecordedChange[], systems: RunningSystem
     (["upgrade", "kubernetes"] as const).flatMap((kind) => {
       // Use the node's first change: a later one may have replaced a version that was already
       // broken.
-      const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
-      const running = kind === "upgrade" ? [talosVersion] : controlPlaneVersionsIn([active]);
-      const replaced = (change?.replaced ?? []).map((value) =>
-        kind === "upgrade" ? parseImageId(value).talosVersion : value,
-      );
+      const replacedBy = (change: RecordedChange) => {
+        if (kind === "kubernetes") return replacedVersionsOf(change);
+        const images = change.kind === "upgrade" ? change.replaced : [];
+        return images.map((id) => parseImageId(id).talosVersion);
+      };
+      const own = changes.filter((each) => each.hostname === hostname);
+      const replaced = sortVersions(own.map(replacedBy).find(({ length }) => length > 0) ?? []);
+      const running = kind === "upgrade" ? [talosVersion] : kubernetesVersionsIn(active);
       return running.flatMap((to) =>
         replaced
           .filter((from) => isOlder(from, to))
@@ -186,6 +190,9 @@ function listUpgrades(changes: readonly RecordedChange[], systems: RunningSystem
     }),
   );
 }
+
+const kubernetesVersionsIn = (config: string): string[] =>
+  sortVersions([...controlPlaneVersionsIn([config]), versionIn(config, "kubelet") ?? []].flat());
 
 const isMinorOfTalos = ({ kind, from, to }: Upgrade) =>
   kind === "upgrade" && isMinorDowngrade(to, from);
@@ -271,9 +278,11 @@ export function goBackRemediesOf(
   return [{ action: "fix", because: "minor version" }, ...(hasOtherEdit ? [goBack] : [])];
 }
 
-function changesConfigOrSchematic({ kind, replaced, set }: RecordedChange): boolean {
+function changesConfigOrSchematic(change: RecordedChange): boolean {
+  const { kind, replaced, set } = change;
+  if (kind === "config") return !onlyChangesVersions(change);
   const schematicOf = ([id = ""]: readonly string[]) => parseImageId(id).schematicId;
-  return kind === "config" || (kind === "upgrade" && schematicOf(replaced) !== schematicOf(set));
+  return kind === "upgrade" && schematicOf(replaced) !== schematicOf(set);
 }
 
 /**
@@ -345,7 +354,7 @@ export function withoutRepeatedUndo(context: Context, baseline: Baseline, stop: 
   // Ignore the nodes that the stop names, because an undo cannot reach a node that is down.
   const named = hostnamesOf(stop.nodes ?? []);
   const changes = baseline.changes.filter(({ hostname }) => !named.includes(hostname));
-  // A node's config can take Kubernetes back, which `isReverted` does not recognize.
+  // kube-proxy goes back after the nodes, so `isReverted` does not hold until then.
   const asksForDowngrade = baseline.changes.some(
     ({ kind, set }) => kind === "kubernetes" && allowedIn(context).includes(`downgrade/${set[0]}`),
   );

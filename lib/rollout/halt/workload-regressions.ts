@@ -71,7 +71,7 @@ export function findRegressedWorkloads(
 
 /** Whether a workload fails on a changed node, while it works on an unchanged node. */
 function differsOnChangedNode(baseline: Baseline, health: ClusterHealth, workload: Workload) {
-  // A Kubernetes upgrade leaves the kubelets alone, so pods that work after it still show that
+  // New manifests leave the kubelets alone, so pods that work after them still show that
   // their revision is sound. Without this, a cluster without workers would have no unchanged node.
   const unchanged = comparedNodes(baseline, health).filter((node) =>
     baseline.changes.every(({ hostname, kind }) => hostname !== node || kind === "kubernetes"),

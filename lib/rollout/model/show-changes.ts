@@ -12,6 +12,7 @@ import { findSecretLines } from "../../config/secrets/secret-lines.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { changesAcrossForms } from "../../machine-config/form-changes.ts";
 import { isForInstallation } from "../../machine-config/impact.ts";
+import { versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { type KnownTexts, knownTextsIn, type Literals } from "../../machine-config/literals.ts";
 import { factAbout, isWithin, pathOf, splitPath } from "../../machine-config/lookup.ts";
 import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.ts";
@@ -339,6 +340,9 @@ function effectOf(change: SettingChange): ShownChange["effect"] {
   if (isWithin(change.path, "grubUsesImageArguments")) return "next-talos-upgrade";
   if (isForInstallation(change))
     return isWithin(change.path, "installerImage") ? "version" : "next-install";
+  // The plan has its own line for kube-proxy's version, which does not wait for the last node.
+  const [from, to] = [change.before, change.after].map((image) => versionOfImage(String(image)));
+  if (isWithin(change.path, "proxyImage") && from && to && from !== to) return "now";
   return isManifestChange(change) ? "after-nodes" : "now";
 }
 

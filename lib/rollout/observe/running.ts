@@ -1,5 +1,6 @@
 /** Which nodes are in the cluster, and which versions they run. */
-import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { controlPlaneVersionsIn, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { sortVersions } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import { reportedVersionsOf } from "./kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
@@ -33,18 +34,25 @@ export function runningTalosVersion(node: NodeSpec, observed: Observed): string 
     : runningMachineOf(node, observed)?.talosVersion;
 }
 
+const controlPlaneConfigsOf = (nodes: readonly NodeRef[], observed: Observed): string[] =>
+  nodes.filter(isControlPlane).flatMap((node) => runningMachineOf(node, observed)?.active ?? []);
+
 /** The Kubernetes versions of the observed control plane, oldest first. */
-export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: Observed): string[] {
-  const configs = nodes
-    .filter(isControlPlane)
-    .flatMap((node) => runningMachineOf(node, observed)?.active ?? []);
-  return controlPlaneVersionsIn(configs);
-}
+export const runningKubernetesVersions = (nodes: readonly NodeRef[], observed: Observed) =>
+  controlPlaneVersionsIn(controlPlaneConfigsOf(nodes, observed));
+
+/** The versions of the observed API servers, oldest first. */
+export const runningApiServerVersions = (nodes: readonly NodeRef[], observed: Observed) =>
+  sortVersions(
+    controlPlaneConfigsOf(nodes, observed).flatMap(
+      (config) => versionIn(config, "kube-apiserver") ?? [],
+    ),
+  );
 
 /**
- * Returns the oldest Kubernetes version on the control plane, or undefined if the whole control
- * plane runs the declared version. A new node gets the returned version, because no kubelet may be
- * newer than an API server. Halfway through a downgrade, the oldest version is the declared one.
+ * Returns the version of the oldest API server, or undefined if the whole control plane runs the
+ * declared version. A new node gets the returned version, because no component may be newer than an
+ * API server. Halfway through an upgrade or a downgrade, that may be the declared version.
  */
 export function findOutdatedKubernetes(
   nodes: readonly NodeRef[],
@@ -52,5 +60,6 @@ export function findOutdatedKubernetes(
   declared: string,
 ) {
   const versions = runningKubernetesVersions(nodes, observed);
-  return versions.some((version) => version !== declared) ? versions[0] : undefined;
+  if (versions.every((version) => version === declared)) return undefined;
+  return runningApiServerVersions(nodes, observed)[0] ?? versions[0];
 }

@@ -1,6 +1,7 @@
 /** Predicts whether clients lose the Kubernetes API at the cluster's endpoint during a run. */
 
 import { isIP } from "node:net";
+import { versionChangeOf } from "../../machine-config/kubernetes-versions.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
 import { changesBetween, endpointIn, type SettingChange } from "../../machine-config/parse.ts";
@@ -19,11 +20,10 @@ import type { Changes } from "./changes.ts";
  * @param memberCount - The size of etcd, which includes unreachable members.
  */
 export function findApiInterruption(
-  { unpaused, kubernetesUpgrade }: Changes,
+  { unpaused }: Changes,
   members: readonly RunningNode[],
   memberCount: number,
 ): ApiInterruption | undefined {
-  const upgradesKubernetes = kubernetesUpgrade !== undefined && !kubernetesUpgrade.onlyKubeProxy;
   const servers = members.map(({ node, observedNode: { active } }) => {
     const tasks = unpaused.find((entry) => entry.node === node)?.tasks ?? [];
     const changes = changesBetween(active, tasks.at(-1)?.config ?? active);
@@ -34,12 +34,14 @@ export function findApiInterruption(
       addresses: [node.address, ...staticAddressesIn(active)],
       virtualIps: virtualIpsIn(active),
       losesEtcd: tasks.some(({ action }) => stopsEtcd(action)),
-      isRestarted: upgradesKubernetes || (appliesLive && changes.some(restartsApiServer)),
+      isRestarted: appliesLive && changes.some(restartsApiServer),
+      // See actions/virtual-ip.ts.
+      handsOver: versionChangeOf(active, node.machineConfig, "kube-apiserver") !== undefined,
     };
   });
   const endpoint = servers[0]?.endpoint ?? "";
   const withoutEtcd = servers.filter(({ losesEtcd }) => losesEtcd);
-  const restarted = servers.filter(({ isRestarted }) => isRestarted);
+  const restarted = servers.filter(({ isRestarted, handsOver }) => isRestarted && !handsOver);
   const stopped = servers.filter(({ losesEtcd, isRestarted }) => losesEtcd || isRestarted);
 
   // Each cause comes with the nodes that it applies to. The first cause that has a node is shown.

@@ -86,9 +86,9 @@ export function warnOfPausedSuspects({ paused }: Changes, observed: Observed): F
   return hostnames.length > 0 ? [aboutNodes(hostnames, warning(message))] : [];
 }
 
-/** Describes the control plane's change to another Kubernetes version, if one is planned. */
+/** Describes kube-proxy's change to another version, unless it follows the changes of nodes. */
 function proposedUpgradesOf({ unpaused, kubernetesUpgrade }: Changes): ProposedChange[] {
-  if (!kubernetesUpgrade) return [];
+  if (!kubernetesUpgrade?.onlyKubeProxy) return [];
   const { from, to } = kubernetesUpgrade;
   const hostnames = unpaused.flatMap(({ node }) => (isControlPlane(node) ? node.hostname : []));
   return [{ kind: "kubernetes", hostnames, replaced: [from], set: [to] }];

@@ -15,7 +15,7 @@ export const noConfig = "";
 
 /**
  * Returns the declared config, but with the Kubernetes versions that run now. A version that is
- * being downgraded is not kept: it may be the fault, and `upgrade-k8s` needs a working API server.
+ * being downgraded is not kept: it may be the fault.
  */
 export function withRunningVersions(node: NodeSpec, active: string, inputs: PlanInputs): string {
   const { outdatedKubernetes, postponed, allow } = inputs;

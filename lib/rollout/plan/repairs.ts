@@ -8,7 +8,13 @@ import {
   modeOf,
   withoutChanges,
 } from "../../machine-config/impact.ts";
-import { keepKubernetesVersions, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import {
+  keepKubernetesVersions,
+  raisesApiServerMinor,
+  upgradesApiServer,
+  versionIn,
+  withImagesOf,
+} from "../../machine-config/kubernetes-versions.ts";
 import { findNewerSettings } from "../../machine-config/newer-settings.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey } from "../../machine-config/read.ts";
@@ -32,6 +38,7 @@ import {
   withoutEarlyAdditions,
   withRunningVersions,
 } from "./interim-config.ts";
+import { hasFailedApiServer } from "./kubernetes.ts";
 import type { Situation, Stage } from "./task.ts";
 
 /**
@@ -165,6 +172,8 @@ function planRecovery(situation: Situation, config: string): Stage[] {
   if (upgrade && needsImageFirst(situation)) return [imageRepair(active)];
   const repaired = asRepair(node, machine, config);
   if (effectiveChanges(active, repaired).length > 0) return [configRepair(repaired)];
+  if (needsNewerApiServer(situation))
+    return [configRepair(withImagesOf(active, node.machineConfig, ["kube-apiserver"]))];
   if (isUnverified(kubeNode))
     return [{ type: upgrade ? "upgrade" : "verify", phase: "repair", config: active }];
   // A node can also break after its rollout has ended. A downgrade then counts as its repair, and
@@ -172,6 +181,17 @@ function planRecovery(situation: Situation, config: string): Stage[] {
   const bringsEdit = configWithImage(situation, active) !== active;
   const mayRepair = upgrade && (upgrade.isDowngrade || bringsEdit || observed.api.state === "down");
   return mayRepair ? [imageRepair(active)] : [];
+}
+
+/**
+ * Whether a newer patch version may repair an API server that cannot start. After a minor upgrade,
+ * there may be no other way out.
+ */
+function needsNewerApiServer({ node, machine, kubeNode, observed, postponed }: Situation): boolean {
+  const [active, declared] = [machine.active, node.machineConfig];
+  if (!upgradesApiServer(active, declared) || raisesApiServerMinor(active, declared)) return false;
+  const holdsUpRun = isUnverified(kubeNode) || observed.api.state === "down";
+  return holdsUpRun && !postponed.kubernetes && hasFailedApiServer(node, observed);
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Foresees which repairs have to wait for a regression, so that the others can go first. */
 
-import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
+import { findNewVersion, upgradesApiServer } from "../../machine-config/kubernetes-versions.ts";
 import { findSignsOfHarm } from "../halt/blame.ts";
 import { classifyChange } from "../halt/halt.ts";
 import { isFailedProbe } from "../halt/open-tests.ts";
@@ -109,7 +109,10 @@ export function proposedChangesOf(
       return [{ kind: "reboot", hostnames, replaced: [], set: [], restores: true }];
     const before = tasks[index - 1]?.config ?? machine.active;
     const values = replacedValuesOf(before, config);
-    const bringsVersion = findNewVersion(before, config) !== undefined;
-    return values.set.length > 0 ? [{ kind: "config", hostnames, ...values, bringsVersion }] : [];
+    const versions = {
+      bringsVersion: findNewVersion(before, config) !== undefined,
+      upgradesKubernetes: upgradesApiServer(before, config),
+    };
+    return values.set.length > 0 ? [{ kind: "config", hostnames, ...values, ...versions }] : [];
   });
 }

@@ -108,7 +108,6 @@ test("talosctl's stand-in says what it is, and passes other commands to the pinn
     execFileSync(programOf(talosctlStandIn(), "talosctl"), args, { encoding: "utf8" });
   expect(run("version", "--client")).toMatch(/^Tag: v1.15.0 .*stand-in.* v1.14/);
   expect(run("version", "--nodes", "a b")).toBe("pinned: version --nodes a b\n");
-  expect(run("-n", "a", "upgrade-k8s")).toBe("pinned: -n a upgrade-k8s --cluster=lab-stand-in\n");
 });
 
 test("only the stand-in limits a stack's config contract", async () => {

@@ -142,20 +142,10 @@ export class Damage {
     this.#rollout.releases.push(process);
   }
 
-  /** Call it before a Kubernetes upgrade, which is one change of all members and repairs none. */
-  onKubernetesUpgrade(process: Process, configs: ReadonlyMap<Machine, MachineConfig>): void {
-    const steps = [...configs].map(
-      ([machine, config]) => [machine, { type: "config", config }] as const,
-    );
-    // Only kube-proxy may be left to change. It goes where the control plane has gone.
-    const goesBack = steps.some(([machine, step]) => this.#goesBack(machine, step));
-    const isResumed = steps.every(([{ active }, { config }]) => active === config);
-    for (const [machine, step] of steps) {
-      const change = this.#begin(process, machine, false);
-      const isUndo = goesBack || (isResumed && this.#hasVersionGoneBack(machine));
-      this.#judge(change, isUndo, isUndo);
-      this.noteReplacement(machine, step);
-    }
+  /** Call it before kube-proxy gets another version. That changes all members, and repairs none. */
+  onKubeProxyVersion(process: Process, members: readonly Machine[], isUndo: boolean): void {
+    for (const machine of members)
+      this.#judge(this.#begin(process, machine, false), isUndo, isUndo);
   }
 
   /** Records what a step takes from a node, so that giving it back is known to go back. */
@@ -461,13 +451,6 @@ export class Damage {
 
   #goesBack(machine: Machine, step: Step): boolean {
     return differencesOf(machine, step).some(({ to }) => this.#rollout?.replaced.has(to));
-  }
-
-  #hasVersionGoneBack({ hostname, active }: Machine): boolean {
-    const image = active?.documents[0].cluster.proxy.image;
-    return !!this.#rollout?.replaced.has(
-      `${hostname} /cluster/proxy/image=${JSON.stringify(image)}`,
-    );
   }
 
   /** Whether a node has been broken since a process began, or its last change did not succeed. */

@@ -34,7 +34,7 @@ export const smallCluster = (setup?: Setup) =>
 
 /** A run's drains, reboots, upgrades and resets, in order. */
 export const disruptionsOf = ({ changes }: RunResult) =>
-  changes.filter((change) => /^(drain|reboot|upgrade|upgradeKubernetes|reset) /.test(change));
+  changes.filter((change) => /^(drain|reboot|upgrade|reset) /.test(change));
 
 /** The machines that run a harmful config or image. */
 export const harmedIn = ({ cluster }: Simulation) =>

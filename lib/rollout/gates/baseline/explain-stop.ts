@@ -18,6 +18,7 @@ import {
   findRegressions,
   type Regression,
 } from "../../halt/regressions.ts";
+import { replacedVersionsOf } from "../../halt/reverts.ts";
 import { baselineFor } from "../../halt/take-baseline.ts";
 import { maxListed } from "../../health/facts.ts";
 import { nameOfFault } from "../../health/faults.ts";
@@ -74,7 +75,9 @@ export async function readRolloutSoFar(
   const { changes = [] } = known ?? (await tryApi(context, readBaseline)) ?? {};
   const hasNewVersion = ({ hostname }: NodeRef) =>
     changes.some(
-      (change) => change.hostname === hostname && ["upgrade", "kubernetes"].includes(change.kind),
+      (change) =>
+        change.hostname === hostname &&
+        (["upgrade", "kubernetes"].includes(change.kind) || replacedVersionsOf(change).length > 0),
     );
   const read = async ({ hostname, address }: NodeRef) => {
     const system = await orUnknown(context.talos.systemState(address));

@@ -107,7 +107,7 @@ export async function awaitTestable(
     return findObstacles({ results, allow: allowedIn(context) }, change);
   });
   if (objections.length === 0) return known;
-  const precedesEdits = change.kind === "upgrade" || change.kind === "kubernetes";
+  const precedesEdits = change.kind === "upgrade" || change.needsPassingProbes;
   const remedies = remediesFor(context, objections, precedesEdits ? [editFirst] : []);
   throw new StopError({ code: "untestable", facts: factsOf(objections), remedies });
 }

@@ -29,37 +29,11 @@ const failWith = (message: string) => mockTalosctl({ "": new ProgramError(messag
 const lastCommand = () => vi.mocked(runProgram).mock.lastCall?.[1].join(" ");
 
 describe("commands that change a node", () => {
-  const upgrade = {
-    from: "v1.35.1",
-    to: "v1.36.0",
-    repositories: { "kube-apiserver": "mirror/api" },
-  };
-
-  test("a Kubernetes upgrade prunes no manifest, and keeps kubelets and registries", async () => {
-    mockTalosctl();
-    await talos.upgradeKubernetes(c1, { ...upgrade, onProgress() {} });
-    for (const flag of [
-      "--manifests-no-prune",
-      "--upgrade-kubelet=false",
-      "--apiserver-image=mirror/api",
-    ])
-      expect(lastCommand()?.split(" ")).toContain(flag);
-  });
-
   test("a pull fails as unsupported on a Talos that lacks talosctl's image API", async () => {
     failWith("rpc error: code = Unimplemented desc = unknown service machine.ImageService");
     await expect(
       talos.pullImage(c1, { reference: "a:v1", namespace: "system" }),
     ).rejects.toMatchObject({ kind: "unsupported" });
-  });
-
-  test("a Kubernetes upgrade logs its progress, but no manifest", async () => {
-    const onProgress = vi.fn();
-    mockTalosctl({
-      "": "updating manifests\n < configured Secret/bootstrap-token-abc\n data:\n+  a: b",
-    });
-    await talos.upgradeKubernetes(c1, { ...upgrade, onProgress });
-    expect(onProgress.mock.calls).toEqual([["updating manifests"]]);
   });
 
   test.each<[string, ApplyOptions]>([
