@@ -215,6 +215,7 @@ function preparationHook(
         { ...release, chart },
         stack.allow,
         changed,
+        tracker.findLostMembers,
       );
       await tracker.begin(release, operation, !isRevert && disruptsPods(change));
     };

@@ -12,7 +12,11 @@ import { checkManagedCni } from "../../lib/releases/cni-objects.ts";
 import { hasEffect, restartsPods } from "../../lib/releases/edited-objects.ts";
 import { beginObjects } from "../../lib/rollout/actions/objects.ts";
 import { beginRelease } from "../../lib/rollout/actions/release.ts";
-import { assertCniPace } from "../../lib/rollout/gates/cni-update.ts";
+import {
+  assertCniPace,
+  type FindLostMembers,
+  lostMemberFinder,
+} from "../../lib/rollout/gates/cni-update.ts";
 import { assertAppInWindow } from "../../lib/rollout/gates/window.ts";
 import type { Context } from "../../lib/rollout/model/context.ts";
 import { type Failure, failureOf } from "../../lib/rollout/model/events.ts";
@@ -32,6 +36,8 @@ export interface ReleaseTracker {
    */
   begin(release: Release, operation: "create" | "update", needsWindow?: boolean): Promise<void>;
   fail(release: Release, failure: Failure): void;
+  /** For the check of a CNI's update that precedes `begin`. */
+  readonly findLostMembers: FindLostMembers;
   /**
    * Adds an object to the baseline. Call it right before the provider writes the object.
    *
@@ -50,6 +56,7 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
     const journal = openSharedJournal(projectRoot, declared.cluster);
     return journal ? withoutOutput(context, journal, { release }) : context;
   };
+  const findLostMembers = () => lostMemberFinder(contextFor())();
   // Releases take turns, so that no release changes while the baseline is being taken for another.
   let turn = Promise.resolve();
   let ofObjects: Context | undefined;
@@ -89,12 +96,14 @@ export function trackReleases(planned: PlannedStack): ReleaseTracker {
         context.report({ type: "failed", failure: failureOf(error) });
         throw error;
       });
-      if (mayBeCni(object)) await assertCniPace(ofObjects, (api) => checkManagedCni(api, [object]));
+      if (mayBeCni(object))
+        await assertCniPace(ofObjects, (api) => checkManagedCni(api, [object], findLostMembers));
       waiting ??= queueObjects(ofObjects);
       waiting.names.push(identityOf(object));
       await waiting.recorded;
       return true;
     },
+    findLostMembers,
     fail(release, failure) {
       const name = releaseKeyOf(release);
       contextFor(name).report({ type: "failed", release: name, failure });
