@@ -9,7 +9,7 @@
  * | `all probes`   | what may break all nodes at once  | no node fails a probe that it has passed   |
  * | `workloads`    | a change of a release or object   | its workloads are rolled out               |
  * | `manifests`    | an edit of Talos's manifests      | their objects are applied                  |
- * | `verification` | a node's failed verification      | the node is seen to be verified            |
+ * | `verification` | a node's new config or image      | a comparison sees the node verified        |
  * | `failure`      | a regression, or a failed probe   | one of the three things below happens      |
  *
  * **A halt ends when no failure stands.** Three things end a failure of the rollout's making:
@@ -23,7 +23,9 @@
  * Not seen is not cured. A failure stands while its node is paused, silent or too full for a test
  * pod, and while its pod runs only on other nodes (`findUnseen`, `failedProbesOn`). If its node or
  * its workload is gone, it still keeps its cause from other nodes, but lets the rollout end. A fault
- * that does not point at the rollout has no `failedOn`, so pausing its node ends it.
+ * that does not point at the rollout has no `failedOn`, so pausing its node ends it. A change that no
+ * comparison has seen counts as failed while its node is paused (`listUnverified`). An edit that was
+ * rolled back is only tried again on a node that can be tested (`listRetests`).
  *
  * halt.ts decides which changes pass a halt, and probes/untested.ts when a test that has not passed
  * keeps a change from spreading.
@@ -45,6 +47,7 @@ import {
   type ProposedChange,
   type RecordedChange,
   type RequiredProbes,
+  type RolloutChange,
   type Severities,
   testsIn,
 } from "../model/baseline.ts";
@@ -126,6 +129,26 @@ export function listMissingTests(baseline: Baseline): MissingTest[] {
       .map((type) => ({ type, hostname, change: { ...change, batchId } }));
   });
   return [...(ofProbes as MissingTest[]), ...ofValues];
+}
+
+/**
+ * Lists the core probes that a node has to be able to run before it gets an edit that was rolled
+ * back. Otherwise the edit would stay this time, only because its harm cannot be seen.
+ */
+export function listRetests(baseline: Baseline, next: RolloutChange): MissingTest[] {
+  const { rolledBack = [], changes, probes } = baseline;
+  // The drain before a reboot makes room for the test.
+  if (next.reboots || next.mayRemove?.includes("no-room")) return [];
+  const isIn = (values: readonly string[], { set }: Pick<RecordedChange, "set">) =>
+    values.every((value) => set.includes(value));
+  const isRetry = rolledBack.some(
+    ({ set }) => set.length > 0 && isIn(set, next) && !changes.some((kept) => isIn(set, kept)),
+  );
+  return (isRetry ? next.hostnames : []).flatMap((hostname) =>
+    coreProbes
+      .filter((type) => probes?.[hostname]?.includes(type))
+      .map((type) => ({ type, hostname })),
+  );
 }
 
 /** Whether a rollout has probes to run before it can end. */
@@ -286,7 +309,8 @@ export function findUnseen(
     if (!fault || !unseen || isCauseUndone(baseline, failure)) return [];
     const { failedOn } = failure;
     const place = failedOn.length > 0 ? ` on ${failedOn.join(", ")}` : "";
-    const message = `${describeSubject(fault)} has failed${place} in this rollout, and ${reasonsUnseen[unseen]}`;
+    const outcome = fault.type === "ChangeVerified" ? "has not passed all checks" : "has failed";
+    const message = `${describeSubject(fault)} ${outcome}${place} in this rollout, and ${reasonsUnseen[unseen]}`;
     const places = { failedOn, hostnames: failedOn };
     return {
       ...fault,
@@ -335,7 +359,7 @@ function whyUnseen(
   return hasPassed ? undefined : "moved";
 }
 
-/** Lists, as failures, the absent nodes that have failed their verification. */
+/** Lists, as failures, the absent nodes whose change has failed, or was never compared. */
 function listUnverified(baseline: Baseline, { joined }: ClusterHealth): Failure[] {
   return testsIn(baseline, "verification")
     .filter(({ hostname }) => !joined.includes(hostname))

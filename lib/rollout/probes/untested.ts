@@ -8,6 +8,7 @@ import { isAllowed } from "../../config/overrides.ts";
 import {
   havePassed,
   listMissingTests,
+  listRetests,
   type MissingTest,
   valuesToTest,
 } from "../halt/open-tests.ts";
@@ -113,12 +114,12 @@ export function findObstacles(findings: Findings, change: NextChange): Objection
     .flatMap((type) => objectToAll(findings, type, false));
 }
 
-/** Lists the missing tests of the earlier changes that this change would take further. */
+/** Lists the missing tests of the earlier changes that this change would repeat or take further. */
 export function listTestsBefore(baseline: Baseline, next: RolloutChange): MissingTest[] {
   // Such an edit can only be tested once the last node has it, and it may be the repair.
   if (next.onlyEditsManifests) return [];
   const values = valuesToTest(baseline, next);
-  return listMissingTests(baseline).filter(({ type, hostname, change }) => {
+  const missing = listMissingTests(baseline).filter(({ type, hostname, change }) => {
     if (!hostname) return next.isClusterWide || next.bringsVersion;
     if (!change || next.hostnames.includes(hostname) || change.batchId === next.batch.id)
       return false;
@@ -126,6 +127,7 @@ export function listTestsBefore(baseline: Baseline, next: RolloutChange): Missin
     const isSameEdit = change.paths?.some((path) => next.paths?.includes(path)) ?? true;
     return change.kind === next.kind && isSameEdit && !havePassed(baseline, values, type);
   });
+  return [...missing, ...listRetests(baseline, next)];
 }
 
 /** Lists the results that keep a change from spreading, or the rollout from ending. */

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { Simulation } from "../simulation.ts";
-import { converge, expectFailed, expectStopped } from "../support/helpers.ts";
+import { converge, expectFailed, expectStopped, killUpAfter } from "../support/helpers.ts";
 import { addReleases, declareChart } from "../support/releases.ts";
 import { oneRunNamesOf } from "../support/stops.ts";
 import { has, movePods, storyCluster } from "../support/stories.ts";
@@ -176,4 +176,58 @@ test("an unchanged node that has died ends its halt by being paused", async () =
   expectFailed(await sim.up(), ["halted", { advice: { action: "pause", hostnames: ["w3"] } }]);
   sim.stack.node("w3").paused = true;
   await converge(sim);
+});
+
+describe("a change that no comparison has seen", () => {
+  /** The run is killed as soon as w1 has an edit of all workers, and w1 is then paused. */
+  async function pausedAfterKill() {
+    const sim = await storyCluster();
+    sim.stack.patch("sysctl", "w1", "w2", "w3");
+    await killUpAfter(sim, "applyConfig w1");
+    sim.stack.node("w1").paused = true;
+    return sim;
+  }
+
+  test("reaches no other node while its own is paused, and goes on afterwards", async () => {
+    const sim = await pausedAfterKill();
+    expectStopped(await sim.up(), ["halted", { advice: { action: "unpause", hostnames: ["w1"] } }]);
+    sim.stack.node("w1").paused = false;
+    await converge(sim);
+  });
+
+  test("goes on with an override", async () => {
+    const sim = await pausedAfterKill();
+    const allow = oneRunNamesOf(await sim.up());
+    expect(allow).toEqual(["node/w1/ChangeVerified"]);
+    await converge(sim, { allow });
+  });
+
+  test("holds nothing back once it is reverted in the files", async () => {
+    const sim = await pausedAfterKill();
+    sim.stack.revert("sysctl");
+    await converge(sim);
+  });
+
+  test("holds nothing back if it was cancelled", async () => {
+    const sim = await storyCluster();
+    sim.stack.patch("needsReboot", "w1", "w2", "w3");
+    sim.inject("drainBlocked", "w1");
+    expectFailed(await sim.up(), ["drain-blocked"]);
+    sim.stack.node("w1").paused = true;
+    await converge(sim);
+  });
+});
+
+test("an edit that was rolled back is tried again only on a node that can be tested", async () => {
+  const sim = await storyCluster();
+  const { probePods, workloads } = sim.cluster;
+  probePods.hasEgress = (machine) => !has(machine, "network");
+  sim.stack.patch("network", "w1", "w2", "w3");
+  expectFailed(await sim.up(), ["rolled-back"]);
+  workloads.fill(sim.machine("w1"));
+  const run = await sim.up();
+  expectStopped(run, ["untested", "w1: it has no room"]);
+
+  probePods.hasEgress = () => true;
+  await converge(sim, { allow: ["untested/no-room"] });
 });

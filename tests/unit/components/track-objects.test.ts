@@ -3,6 +3,7 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { trackReleases } from "../../../components/program/releases.ts";
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
+import { checkManagedCni } from "../../../lib/releases/cni-objects.ts";
 import { hasEffect } from "../../../lib/releases/edited-objects.ts";
 import { beginObjects } from "../../../lib/rollout/actions/objects.ts";
 import { RetryableError } from "../../../lib/util/errors.ts";
@@ -11,7 +12,12 @@ vi.mock("../../../lib/operations/plan-stack.ts", () => ({
   connectToObserve: () => ({ report: () => {} }),
 }));
 vi.mock("../../../lib/rollout/progress/journal.ts");
+vi.mock("../../../lib/releases/cni-objects.ts");
 vi.mock("../../../lib/releases/edited-objects.ts");
+vi.mock("../../../lib/rollout/gates/cni-update.ts", () => ({
+  assertCniPace: (_: unknown, check: () => Promise<unknown>) => check(),
+  lostMemberFinder: () => async () => ["c5"],
+}));
 vi.mock("../../../lib/rollout/actions/objects.ts");
 vi.mock("../../../lib/rollout/observe/kubernetes.ts", async (importOriginal) => ({
   ...(await importOriginal<object>()),
@@ -60,4 +66,14 @@ test.each([
   vi.mocked(hasEffect).mockImplementation(dryRun);
   expect(await trackerFor().beginObject(map("a"), "create")).toBe(expected);
   expect(turns()).toHaveLength(Number(expected));
+});
+
+test("the checks before a CNI is written can ask which members etcd has lost", async () => {
+  const volumes = [{ hostPath: { path: "/etc/cni/net.d" } }];
+  const spec = { template: { spec: { containers: [{ image: "cni" }], volumes } } };
+  const agent = { apiVersion: "apps/v1", kind: "DaemonSet", metadata: { name: "cni" }, spec };
+  const tracker = trackerFor();
+  await tracker.beginObject(agent, "update");
+  expect(await vi.mocked(checkManagedCni).mock.lastCall?.[2]?.()).toEqual(["c5"]);
+  expect(await tracker.findLostMembers()).toEqual(["c5"]);
 });

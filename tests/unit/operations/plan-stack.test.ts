@@ -1,14 +1,19 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { planStack } from "../../../lib/operations/plan-stack.ts";
+import { checkInlineCni, checkManagedCni } from "../../../lib/releases/cni-objects.ts";
 import { planReleases } from "../../../lib/releases/plan.ts";
+import { lostMemberFinder } from "../../../lib/rollout/gates/cni-update.ts";
+import { runningNodes } from "../../../lib/rollout/observe/running.ts";
 import { observeRun } from "../../../lib/rollout/observe-run.ts";
 
 vi.mock("../../../lib/clients/credentials.ts");
 vi.mock("../../../lib/config/secrets/certificates.ts");
 vi.mock("../../../lib/operations/running-schematics.ts");
+vi.mock("../../../lib/releases/cni-objects.ts");
 vi.mock("../../../lib/releases/connect.ts");
 vi.mock("../../../lib/releases/plan.ts");
 vi.mock("../../../lib/rollout/declare.ts");
+vi.mock("../../../lib/rollout/gates/cni-update.ts");
 vi.mock("../../../lib/rollout/observe-run.ts");
 vi.mock("../../../lib/rollout/observe/running.ts");
 vi.mock("../../../lib/rollout/plan/plan.ts");
@@ -35,3 +40,31 @@ test.each([
     expect(vi.mocked(planReleases).mock.lastCall?.[3]).toMatchObject({ mayReadCluster });
   },
 );
+
+test("each check of a CNI's update can ask which members etcd has lost", async () => {
+  const observed = { nodes: new Map(), api: { state: "ready", address: "127.0.0.1" } };
+  vi.mocked(observeRun).mockResolvedValue({ observed, declared: {}, allowedForRun: [] } as never);
+  const edited = {
+    node: { role: "controlplane", machineConfig: "b" },
+    observedNode: { active: "a" },
+  };
+  vi.mocked(runningNodes).mockReturnValue([edited] as never);
+  vi.mocked(planReleases).mockResolvedValue({ findings: [] } as never);
+  vi.mocked(checkManagedCni).mockResolvedValue([]);
+  vi.mocked(checkInlineCni).mockResolvedValue([]);
+  const findLostMembers = async () => ["c5"];
+  vi.mocked(lostMemberFinder).mockReturnValue(findLostMembers);
+  const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
+  const api = { find: async () => undefined, get: async () => ({ items: [] }) };
+
+  await planStack(
+    { kubernetes: () => api, clusterClock: { now: () => 0 } } as never,
+    stack as never,
+    "up",
+  );
+  expect([
+    vi.mocked(planReleases).mock.lastCall?.[3].findLostMembers,
+    vi.mocked(checkManagedCni).mock.lastCall?.[2],
+    vi.mocked(checkInlineCni).mock.lastCall?.[3],
+  ]).toEqual([findLostMembers, findLostMembers, findLostMembers]);
+});

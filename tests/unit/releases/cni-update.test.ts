@@ -148,6 +148,17 @@ test("a chart is checked before Helm upgrades it, unless the stack file override
   await upgrade("check/cni-at-once/system/agent");
 });
 
+test("the check before a chart's upgrade counts the members that etcd has lost", async () => {
+  const manifest = JSON.stringify(agent(1, two));
+  const answers = { ...answersOf({ members: 5 }), "/version": {}, "/apis": { groups: [] } };
+  const clients = fakeClients([revision(1, "deployed", { ...byProvider, manifest })], answers);
+  clients.helm.dryRun.mockResolvedValue(JSON.stringify(agent(2, two)));
+  const upgrade = (...lost: string[]) =>
+    assertUpgradePasses(clients, declaredRelease(), [], async () => lost);
+  await upgrade();
+  await expect(upgrade("n4")).rejects.toThrow("not known to be healthy: n4");
+});
+
 test("a plain object is judged by its dry run", async () => {
   expect(await checkManagedCni(apiOf(), [agent(1, two)])).toEqual([]);
   expect(await checkManagedCni(apiOf(), [agent(2, two)])).toMatchObject([{ check: "cni-at-once" }]);
