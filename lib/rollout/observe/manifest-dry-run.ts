@@ -88,13 +88,14 @@ export async function tryManifests(
   const discovery = { find: memoize((path: string) => api.find<never>(path)) };
 
   const findRejection = async (object: ManifestObject) => {
-    // A kind or a namespace that is missing may come from an earlier object of the manifests.
+    // A kind, a namespace or a ServiceAccount that is missing may come from an earlier object.
     const path = await findManifestPath(discovery, object);
     if (!path) return undefined;
     const error = await sendManifest(api, path, object, "dry run").catch((error) => {
       if (error instanceof ApiError && error.status === 404) return undefined;
       throw error;
     });
+    if (error?.status === 403 && error.reason.endsWith("not found")) return undefined;
     // The upgrade leaves an object alone that another tool deploys.
     return error && !(await findDeployer(api, path)) ? error : undefined;
   };

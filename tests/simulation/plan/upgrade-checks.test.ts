@@ -230,8 +230,11 @@ describe("the dry run of Talos's manifests", () => {
     await converge(sim);
   });
 
-  test("accepts an object whose namespace is still missing", async () => {
-    const sim = await rejecting("settings", {}, new ApiError(404, "namespace not found"));
+  test.for([
+    ["namespace", 404],
+    ["serviceaccount", 403],
+  ] as const)("accepts an object whose %s is still missing", async ([what, status]) => {
+    const sim = await rejecting("settings", {}, new ApiError(status, `${what} "new" not found`));
     sim.stack.patch(inline(settings("a")));
     expect(await refusalsOf(sim)).toBe("");
     expect(await previewText(sim)).not.toContain("not found");
