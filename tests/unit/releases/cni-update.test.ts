@@ -154,7 +154,7 @@ test("the check before a chart's upgrade counts the members that etcd has lost",
   const clients = fakeClients([revision(1, "deployed", { ...byProvider, manifest })], answers);
   clients.helm.dryRun.mockResolvedValue(JSON.stringify(agent(2, two)));
   const upgrade = (...lost: string[]) =>
-    assertUpgradePasses(clients, declaredRelease(), [], async () => lost);
+    assertUpgradePasses(clients, declaredRelease(), [], [], async () => lost);
   await upgrade();
   await expect(upgrade("n4")).rejects.toThrow("not known to be healthy: n4");
 });
