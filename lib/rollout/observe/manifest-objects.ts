@@ -5,6 +5,7 @@ import { findCollection, pathIn } from "../../clients/kubernetes/discovery.ts";
 import type { Metadata } from "../../clients/kubernetes/types.ts";
 import type { ManifestObject } from "../../clients/talos/api.ts";
 import { ApiError, failedAs } from "../../util/errors.ts";
+import { deployerOf } from "./kubernetes-upgrade.ts";
 
 export const namespaceOf = ({ metadata }: ManifestObject) => metadata.namespace ?? "default";
 
@@ -18,17 +19,13 @@ export async function findManifestPath(
   return collection && pathIn(collection, object);
 }
 
-/** The field managers of Helm, Flux, Argo CD and Pulumi, which take over what Talos has created. */
-const deployers = /^(helm|kustomize-controller|argocd|pulumi)/;
-
 /** Returns the field manager of another tool that deploys the object at this path, if any. */
 export async function findDeployer(
   api: KubernetesClient,
   path: string,
 ): Promise<string | undefined> {
   const live = await api.find<{ metadata?: Metadata }>(path);
-  return live?.metadata?.managedFields?.find(({ manager = "" }) => deployers.test(manager))
-    ?.manager;
+  return deployerOf(live?.metadata);
 }
 
 /**

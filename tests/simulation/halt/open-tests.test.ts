@@ -222,7 +222,7 @@ test("an edit that was rolled back is tried again only on a node that can be tes
   const sim = await storyCluster();
   const { probePods, workloads } = sim.cluster;
   probePods.hasEgress = (machine) => !has(machine, "network");
-  sim.stack.patch("network", "w1", "w2", "w3");
+  sim.stack.patch("network", "w1");
   expectFailed(await sim.up(), ["rolled-back"]);
   workloads.fill(sim.machine("w1"));
   const run = await sim.up();

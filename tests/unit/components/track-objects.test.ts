@@ -9,7 +9,7 @@ import { beginObjects } from "../../../lib/rollout/actions/objects.ts";
 import { RetryableError } from "../../../lib/util/errors.ts";
 
 vi.mock("../../../lib/operations/plan-stack.ts", () => ({
-  connectToObserve: () => ({ report: () => {} }),
+  connectToObserve: () => ({ report: () => {}, clock: { now: () => 0 } }),
 }));
 vi.mock("../../../lib/rollout/progress/journal.ts");
 vi.mock("../../../lib/releases/cni-objects.ts");
@@ -25,7 +25,7 @@ vi.mock("../../../lib/rollout/observe/kubernetes.ts", async (importOriginal) => 
 }));
 
 const trackerFor = (isNewCluster = false) =>
-  trackReleases({ declared: {}, plan: { work: { isNewCluster } } } as PlannedStack);
+  trackReleases({ declared: { cluster: {} }, plan: { work: { isNewCluster } } } as PlannedStack);
 const map = (name: string) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name } });
 const turns = () => vi.mocked(beginObjects).mock.calls.map(([, , names]) => names);
 

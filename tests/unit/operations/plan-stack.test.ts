@@ -12,6 +12,7 @@ vi.mock("../../../lib/operations/running-schematics.ts");
 vi.mock("../../../lib/releases/cni-objects.ts");
 vi.mock("../../../lib/releases/connect.ts");
 vi.mock("../../../lib/releases/plan.ts");
+vi.mock("../../../lib/releases/unevaluated.ts", () => ({ checkUnevaluated: async () => [] }));
 vi.mock("../../../lib/rollout/declare.ts");
 vi.mock("../../../lib/rollout/gates/cni-update.ts");
 vi.mock("../../../lib/rollout/observe-run.ts");
@@ -32,7 +33,7 @@ test.each([
     const observed = { nodes: new Map(), api: { state: "ready", address: "127.0.0.1" } };
     vi.mocked(observeRun).mockImplementation(
       async (_context, _declared, mode) =>
-        ({ mode, observed, declared: {}, allowedForRun: [] }) as never,
+        ({ mode, observed, declared: { cluster: { allow: [] } }, allowedForRun: [] }) as never,
     );
     const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
 
@@ -43,7 +44,11 @@ test.each([
 
 test("each check of a CNI's update can ask which members etcd has lost", async () => {
   const observed = { nodes: new Map(), api: { state: "ready", address: "127.0.0.1" } };
-  vi.mocked(observeRun).mockResolvedValue({ observed, declared: {}, allowedForRun: [] } as never);
+  vi.mocked(observeRun).mockResolvedValue({
+    observed,
+    declared: { cluster: { allow: [] } },
+    allowedForRun: [],
+  } as never);
   const edited = {
     node: { role: "controlplane", machineConfig: "b" },
     observedNode: { active: "a" },
