@@ -54,12 +54,14 @@ function looksSecret({ value, path, isKey }: Pick<Scalar, "value" | "path" | "is
 const isSecretSetting = (name: string, value: string) =>
   (secretName.test(name) || name === "auth") && !harmlessValue.test(value);
 
-/** Matches the keys of Helm values that only say where a secret is, or how it is used. */
-const aboutSecret =
-  /^existing|(name|namespace|ref|file|path|dir|ttl|url|uri|endpoint|class|type|mode|method|policy|provider|prefix|audience|header)$/i;
+/**
+ * Matches the keys of Helm values that may hold a secret. Any other ending, as in `secretName` or
+ * `tokenUrl`, says where a secret is, or how it is used.
+ */
+const mayHoldSecret = /^(?!existing).*(pass(word|phrase)|secret|token|credentials?|key)$/i;
 
 /** Matches the keys whose value is a secret in some charts, and the name of a Secret or of its key in others. */
-const mayNameSecret = /secret|credential|(password|token)_?key/i;
+const mayNameSecret = /secret|credential|(password|token|key)_?key/i;
 
 /** Matches a name that is made of words, such as `db-login` or `ADMIN_PASSWORD`. */
 const nameOfWords = /^[A-Za-z]+\d{0,2}([._/-]([A-Za-z]+\d{0,2}|s3|k8s))*$/;
@@ -89,7 +91,7 @@ function isSecretValue(key: string, written: unknown): boolean {
   if (typeof written !== "string") return typeof written === "number" && /password$/i.test(key);
   const value = written.replace(expression, "").trim();
   const isReferring =
-    aboutSecret.test(key) ||
+    !mayHoldSecret.test(key) ||
     (mayNameSecret.test(key) && nameOfWords.test(value)) ||
     value !== written.trim();
   // Without its key, a value is judged by its content alone.

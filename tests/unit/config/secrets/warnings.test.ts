@@ -153,6 +153,8 @@ describe("in Helm values", () => {
     "clientSecret: $__file{/etc/secret}",
     "url: postgres://app:$(PASSWORD)@db/app",
     "automountServiceAccountToken: false",
+    "apikeyKey: tmdb_apikey",
+    "env: { MAX_TOKENS: '131072' }",
     "tokenUrl: https://login.example/token",
   ])("%s gets none", (values) => expect(warningsOf(values)).toEqual([]));
 });
