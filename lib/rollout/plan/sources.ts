@@ -85,6 +85,8 @@ export interface WorkFacts {
   /** Whether the cluster has a storage system that the `storage` gate waits for. */
   readonly hasReplicatedStorage?: boolean;
   readonly cni?: ObservedCni;
+  /** The hostnames of the nodes that have no room for a test pod. */
+  readonly fullNodes?: readonly string[];
   readonly upgrade?: UpgradeFacts;
   /** Only read for a preview, and after a halt. */
   readonly health?: ClusterHealth;
