@@ -51,6 +51,7 @@ describe("a harmless change takes one run", () => {
   test.each([
     [["c1", "c2"], ["c3", "c1", "c2"], { controlPlane: 3, workers: 0 }],
     [["w1", "w2"], ["w3", "w1", "w2"], { workers: 3 }],
+    [["c1", "c2", "c3"], ["w1", "c1", "c2", "c3", "w2"], { controlPlane: 3, workers: 2 }],
   ])("if %j are full, by taking the order %j", async (full, order, setup) => {
     const sim = await smallCluster(setup);
     for (const hostname of full) fill(sim, hostname);
@@ -118,6 +119,13 @@ describe("a harmless change takes one run", () => {
     sim.stack.patch("kubelet");
     expect(warningsOf(await converge(sim))).toEqual([]);
   });
+});
+
+test("a full control plane still goes first with an edit that a worker may depend on", async () => {
+  const sim = await smallCluster();
+  fill(sim, "c1");
+  sim.stack.patch("network");
+  expect((await sim.preview()).work.actions.map(({ hostname }) => hostname)).toEqual(["c1", "w1"]);
 });
 
 describe("a harmful change is still found", () => {
@@ -253,7 +261,7 @@ test.each([0, 1])(
     const sim = await smallCluster({ workers });
     fill(sim, "c1");
     sim.stack.allow = ["untested/no-room"];
-    sim.stack.patch("tinyMaxPods");
+    sim.stack.patch("tinyMaxPods", "c1");
     expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"] }]);
   },
 );
