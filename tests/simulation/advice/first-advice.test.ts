@@ -172,11 +172,10 @@ test("a run without work warns of a worker that is broken, unless it is paused",
   expect(await previewText(sim)).not.toContain("broken");
 });
 
-test("a Kubernetes upgrade that fails on its first node names only that node as changed", async () => {
+test("a Kubernetes upgrade that is rolled back on its first node names no node as changed", async () => {
   const { sim } = await ordinaryCluster();
   sim.stack.kubernetesVersion = brokenReleases.apiServer;
-  const { stops } = await sim.up();
-  expect(stops.map(({ changed }) => changed)).toEqual([[{ hostname: "c1", kind: "kubernetes" }]]);
+  expect((await sim.up()).stops).toMatchObject([{ code: "rolled-back", changed: [] }]);
 });
 
 test("a drain that times out says what the pods of the budget are waiting for", async () => {

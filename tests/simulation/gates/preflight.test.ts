@@ -215,11 +215,11 @@ describe("the endpoint", () => {
   };
 
   test.each([
-    [3, "192.0.2.100", "kubernetes", "virtual-ip"],
+    [3, "192.0.2.100", "kubernetes", undefined],
     [3, "192.0.2.100", "apiServer", "virtual-ip"],
     [3, "192.0.2.100", "talos", undefined],
     [3, "192.0.2.100", "kubelet", undefined],
-    [3, "api.example", "kubernetes", "name-of-virtual-ip"],
+    [3, "api.example", "apiServer", "name-of-virtual-ip"],
     [3, "192.0.2.12", "talos", "node-address"],
     [3, "192.0.2.200", "kubernetes", undefined],
     [2, "192.0.2.200", "talos", "quorum"],
@@ -235,7 +235,7 @@ describe("the endpoint", () => {
 
   test("is mentioned in the summary", async () => {
     const sim = Simulation.unmanaged();
-    edits.kubernetes(sim);
+    edits.apiServer(sim);
     expect(await previewText(sim)).toMatch(/^No node reboots.* interrupted while the virtual IP/);
   });
 });

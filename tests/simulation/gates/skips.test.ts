@@ -70,12 +70,12 @@ describe("a skip", () => {
     await converge(sim, { allow });
   });
 
-  test("of the snapshot covers one Kubernetes upgrade", async () => {
+  test("of the snapshot covers one node's Kubernetes upgrade", async () => {
     const sim = await smallCluster();
     sim.inject("snapshotFails");
     sim.stack.kubernetesVersion = "v1.35.2";
     const allow = advisedSkips(await sim.up());
-    expect(disruptionsOf(await sim.up({ allow }))).toHaveLength(1);
+    expect((await sim.up({ allow })).changes).toEqual(["applyConfig c1 no-reboot"]);
   });
 
   test("without an ID does not cover a healthy node", async () => {

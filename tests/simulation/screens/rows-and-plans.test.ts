@@ -67,18 +67,12 @@ describe("the live rows", () => {
     expect((await recordRows(sim)).join("\n")).toMatch(/w1 +degraded.*\n +waiting .*apps\/driver/);
   });
 
-  test("show the node and the component of a Kubernetes upgrade", async () => {
+  test("do not call a node pending between the two passes of a Kubernetes upgrade", async () => {
     const sim = await Simulation.running({ workers: 1 });
-    sim.stack.kubernetesVersion = "v1.35.2";
-    expect((await recordRows(sim)).join("\n")).toMatch(
-      /c1 +in progress .*kube-apiserver done\n +c2 +upgrading .*kube-apiserver\n +c3 +pending/,
-    );
-  });
-
-  test("do not call a node pending again once a Kubernetes upgrade has reached it", async () => {
-    const sim = await Simulation.running({ workers: 1 });
-    sim.stack.kubernetesVersion = "v1.35.2";
-    expect((await recordRows(sim)).join("\n")).not.toMatch(/c3 +upgrading.*c3 +pending/s);
+    sim.stack.kubernetesVersion = "v1.36.0";
+    const screens = (await recordRows(sim)).join("\n");
+    expect(screens).toMatch(/c1 +pending\n +c2 +in progress.*\n +c3 +verifying/);
+    expect(screens).not.toMatch(/c3 +verifying.*c3 +pending/s);
   });
 
   test("of a large cluster fit on the screen", async () => {
