@@ -187,11 +187,12 @@ function planRecovery(situation: Situation, config: string): Stage[] {
  * Whether a newer patch version may repair an API server that cannot start. After a minor upgrade,
  * there may be no other way out.
  */
-function needsNewerApiServer({ node, machine, kubeNode, observed, postponed }: Situation): boolean {
+function needsNewerApiServer(situation: Situation): boolean {
+  const { node, machine, kubeNode, observed, kubernetesLead } = situation;
   const [active, declared] = [machine.active, node.machineConfig];
   if (!upgradesApiServer(active, declared) || raisesApiServerMinor(active, declared)) return false;
   const holdsUpRun = isUnverified(kubeNode) || observed.api.state === "down";
-  return holdsUpRun && !postponed.kubernetes && hasFailedApiServer(node, observed);
+  return holdsUpRun && kubernetesLead !== undefined && hasFailedApiServer(node, observed);
 }
 
 /**
