@@ -19,6 +19,8 @@ vi.mock("../../../lib/rollout/observe-run.ts");
 vi.mock("../../../lib/rollout/observe/running.ts");
 vi.mock("../../../lib/rollout/plan/plan.ts");
 
+const clock = { now: () => 0 };
+
 afterEach(() => void vi.unstubAllEnvs());
 
 // With Helm's `lookup`, a stranger's chart could print any Secret into the pull request's comment.
@@ -37,7 +39,7 @@ test.each([
     );
     const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
 
-    await planStack({ kubernetes: () => undefined } as never, stack as never, mode);
+    await planStack({ kubernetes: () => undefined, clock } as never, stack as never, mode);
     expect(vi.mocked(planReleases).mock.lastCall?.[3]).toMatchObject({ mayReadCluster });
   },
 );
@@ -63,7 +65,7 @@ test("each check of a CNI's update can ask which members etcd has lost", async (
   const api = { find: async () => undefined, get: async () => ({ items: [] }) };
 
   await planStack(
-    { kubernetes: () => api, clusterClock: { now: () => 0 } } as never,
+    { kubernetes: () => api, clock, clusterClock: clock } as never,
     stack as never,
     "up",
   );
