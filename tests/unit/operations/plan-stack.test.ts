@@ -10,7 +10,7 @@ vi.mock("../../../lib/clients/credentials.ts");
 vi.mock("../../../lib/config/secrets/certificates.ts");
 vi.mock("../../../lib/operations/running-schematics.ts");
 vi.mock("../../../lib/releases/cni-objects.ts");
-vi.mock("../../../lib/releases/connect.ts");
+vi.mock("../../../lib/releases/connect.ts", () => ({ connectApps: () => ({}) }));
 vi.mock("../../../lib/releases/plan.ts");
 vi.mock("../../../lib/releases/unevaluated.ts", () => ({ checkUnevaluated: async () => [] }));
 vi.mock("../../../lib/rollout/declare.ts");
