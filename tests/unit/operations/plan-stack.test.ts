@@ -2,7 +2,9 @@ import { afterEach, expect, test, vi } from "vitest";
 import { planStack } from "../../../lib/operations/plan-stack.ts";
 import { checkInlineCni, checkManagedCni } from "../../../lib/releases/cni-objects.ts";
 import { planReleases } from "../../../lib/releases/plan.ts";
+import { checkUnevaluated } from "../../../lib/releases/unevaluated.ts";
 import { lostMemberFinder } from "../../../lib/rollout/gates/cni-update.ts";
+import { refusal } from "../../../lib/rollout/model/finding.ts";
 import { runningNodes } from "../../../lib/rollout/observe/running.ts";
 import { observeRun } from "../../../lib/rollout/observe-run.ts";
 
@@ -12,7 +14,9 @@ vi.mock("../../../lib/operations/running-schematics.ts");
 vi.mock("../../../lib/releases/cni-objects.ts");
 vi.mock("../../../lib/releases/connect.ts", () => ({ connectApps: () => ({}) }));
 vi.mock("../../../lib/releases/plan.ts");
-vi.mock("../../../lib/releases/unevaluated.ts", () => ({ checkUnevaluated: async () => [] }));
+vi.mock("../../../lib/releases/unevaluated.ts", () => ({
+  checkUnevaluated: vi.fn(async () => []),
+}));
 vi.mock("../../../lib/rollout/declare.ts");
 vi.mock("../../../lib/rollout/gates/cni-update.ts");
 vi.mock("../../../lib/rollout/observe-run.ts");
@@ -43,6 +47,15 @@ test.each([
     expect(vi.mocked(planReleases).mock.lastCall?.[3]).toMatchObject({ mayReadCluster });
   },
 );
+
+test("the refusal of an app that cannot be evaluated is among the plan's sources", async () => {
+  const observed = { nodes: new Map(), api: { state: "down" } };
+  vi.mocked(observeRun).mockResolvedValue({ observed } as never);
+  const refusals = [refusal("unevaluated-app", "its HelmRelease has moved")];
+  vi.mocked(checkUnevaluated).mockResolvedValueOnce(refusals);
+  const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
+  expect((await planStack({} as never, stack as never, "up")).apps.refusals).toEqual(refusals);
+});
 
 test("each check of a CNI's update can ask which members etcd has lost", async () => {
   const observed = { nodes: new Map(), api: { state: "ready", address: "127.0.0.1" } };
