@@ -50,11 +50,13 @@ test.each([
 
 test("the refusal of an app that cannot be evaluated is among the plan's sources", async () => {
   const observed = { nodes: new Map(), api: { state: "down" } };
-  vi.mocked(observeRun).mockResolvedValue({ observed } as never);
+  const declared = { cluster: { allow: [] } };
+  vi.mocked(observeRun).mockResolvedValue({ observed, declared, allowedForRun: [] } as never);
   const refusals = [refusal("unevaluated-app", "its HelmRelease has moved")];
   vi.mocked(checkUnevaluated).mockResolvedValueOnce(refusals);
   const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
-  expect((await planStack({} as never, stack as never, "up")).apps.refusals).toEqual(refusals);
+  const { apps } = await planStack({ clock } as never, stack as never, "up");
+  expect(apps.refusals).toEqual(refusals);
 });
 
 test("each check of a CNI's update can ask which members etcd has lost", async () => {
