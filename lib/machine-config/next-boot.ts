@@ -30,6 +30,12 @@ const ntsServersOf = (documents: Documents) =>
     ? timeSourcesOf(documents)
     : [];
 
+/** Whether an edit makes each boot wait for the same time servers that it has done without. */
+export const beginsToWaitForTime = (before: Documents, after: Documents): boolean =>
+  !waitsForTime(before) &&
+  waitsForTime(after) &&
+  timeSourcesOf(before).join() === timeSourcesOf(after).join();
+
 /**
  * Lists the settings whose edit only a boot can test:
  *

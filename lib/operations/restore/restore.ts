@@ -7,6 +7,8 @@
 import type { Partition } from "../../clients/talos/api.ts";
 import { findClusterMismatches, rotatableSecrets } from "../../machine-config/immutable.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { waitsForTime } from "../../machine-config/next-boot.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
 import { waitForReboot } from "../../rollout/actions/await-reboot.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
 import {
@@ -16,6 +18,7 @@ import {
 } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
 import { runWatched } from "../../rollout/gates/watch-waits.ts";
+import { quoteFault } from "../../rollout/health/facts.ts";
 import { type Context, overridesIn } from "../../rollout/model/context.ts";
 import {
   isControlPlane,
@@ -29,9 +32,10 @@ import { describeFormattedDisks } from "../../rollout/observe/data/install.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { describeInstallDisk, readInstallDisks } from "../../rollout/observe/install-disk.ts";
 import { observe } from "../../rollout/observe/observe.ts";
+import { readTimeFault } from "../../rollout/observe/time.ts";
 import { awaitsCreation, readBoot } from "../../rollout/observe/volumes.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
-import type { Remedy } from "../../rollout/stop/remedy.ts";
+import { type Remedy, repair } from "../../rollout/stop/remedy.ts";
 import { checkBlankMachine } from "../../rollout/validation/refusals.ts";
 import { RetryableError, UserError } from "../../util/errors.ts";
 import { minorOf, sortVersions } from "../../util/versions.ts";
@@ -238,7 +242,29 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
   assertNoMinorDowngrade(members, "talosVersion");
   assertVersionsFit(members);
   assertSettingsFit(members);
+  await assertTimeIsKnown(context, members);
   return members;
+}
+
+/** Checks that no member would wait for the time after its wipe, with its data gone. */
+async function assertTimeIsKnown(context: Context, members: readonly PlannedMember[]) {
+  for (const { node, machine, partitions } of members) {
+    if (!machine || partitions.length === 0 || !waitsForTime(documentsIn(machine.config))) continue;
+    const fault = await readTimeFault(context, node);
+    if (!fault) continue;
+    throw new StopError({
+      code: "boot-would-hang",
+      nodes: [node],
+      facts: [`${quoteFault(fault, [machine.config])}. etcd does not start without the time`],
+      remedies: [
+        repair("Bring the time server back."),
+        repair(
+          "If it is gone, list another in the patches, and also on each control plane node, with " +
+            "talosctl edit machineconfig.",
+        ),
+      ],
+    });
+  }
 }
 
 /** Checks a blank machine as the plan of `pulumi up` does, before any other member is wiped. */

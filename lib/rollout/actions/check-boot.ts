@@ -68,9 +68,10 @@ async function waitForBoot(
 }
 
 /** Undefined if the change does not reboot, or if nothing depends on the node yet. */
-function nextBootOf({ target, change }: Attempt): NextBoot | undefined {
+function nextBootOf({ target, change, probes }: Attempt): NextBoot | undefined {
   const { node, observedNode: machine, situation } = target;
   if (disruptedBy(change) !== "reboot" || situation === "not-joined") return undefined;
   const image = change.type === "upgrade" ? node : machine;
-  return { node, machine, image, config: configsOf(change).at(-1) ?? machine.active };
+  const config = configsOf(change).at(-1) ?? machine.active;
+  return { node, machine, image, config, required: probes };
 }

@@ -42,13 +42,17 @@ export async function readTimeError({ talos }: ReadContext, { address }: NodeRef
   return configs ? oneLine(hideQuotedValues(error, [configs.active])) : undefined;
 }
 
-/** Whether a node's plan depends on its time server, because a boot that waits for it is coming. */
-export function plansBootWithTime(
+/**
+ * Whether a node's plan depends on its time server: a boot that waits for it is coming, or the edit
+ * may replace it.
+ */
+export function planDependsOnTime(
   { active, talosVersion }: { readonly active: string; readonly talosVersion: string },
   declared: string | undefined,
   getsImage: boolean,
 ): boolean {
-  if (declared === undefined || !waitsForTime(documentsIn(active))) return false;
+  if (declared === undefined) return false;
+  if (!waitsForTime(documentsIn(active))) return waitsForTime(documentsIn(declared));
   const reboots = () => modeOf(changesBetween(active, declared), talosVersion) === "reboot";
-  return getsImage || (!editsTime(active, declared) && reboots());
+  return getsImage || editsTime(active, declared) || reboots();
 }

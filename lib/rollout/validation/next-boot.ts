@@ -9,7 +9,7 @@
 import { editsTime } from "../../machine-config/boot-settings.ts";
 import { withImageSettings } from "../../machine-config/extensions.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
-import { waitsForTime } from "../../machine-config/next-boot.ts";
+import { beginsToWaitForTime, waitsForTime } from "../../machine-config/next-boot.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { editsPulls } from "../../machine-config/registry-edits.ts";
 import { usesImageCache } from "../../machine-config/volume-layout.ts";
@@ -17,7 +17,12 @@ import { usesDefaultEtcd } from "../../machine-config/way-back.ts";
 import { adviseOnExtensions } from "../health/extension-advice.ts";
 import { quoteFault } from "../health/facts.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
-import { type Condition, isWaitingExtension, type ProbeType } from "../model/conditions.ts";
+import {
+  type Condition,
+  type ConditionType,
+  isWaitingExtension,
+  type ProbeType,
+} from "../model/conditions.ts";
 import { isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal } from "../model/finding.ts";
 import { missingDocumentConditions } from "../observe/extensions.ts";
@@ -30,6 +35,8 @@ export interface NextBoot {
   readonly machine: ConfiguredNode;
   readonly image: Pick<NodeSpec, "talosVersion" | "schematicId">;
   readonly config: string;
+  /** The probes that have passed earlier in the rollout, and so have to pass after the boot. */
+  readonly required?: readonly ConditionType[];
 }
 
 /** What the failure of a probe means for a boot. */
@@ -40,6 +47,8 @@ interface BootProbe {
   readonly lasts?: RegExp;
   readonly consequence: string;
   readonly remedies: readonly Remedy[];
+  /** Lets the node boot although the probe keeps failing. That is no way out if it is required. */
+  readonly workaround?: Remedy;
   /** Whether the boot may work after all, so that the probe's override lets the node reboot. */
   readonly mayBeAllowed: boolean;
 }
@@ -56,11 +65,9 @@ const bootProbes: Partial<Record<ProbeType, BootProbe>> = {
     consequence: "Talos starts neither the kubelet nor etcd without the time",
     remedies: [
       repair("Bring the time server back."),
-      edit(
-        "If it is gone, list another in a TimeSyncConfig, or set its bootTimeout, after which a " +
-          "node boots without the time. That edit can be in the same run.",
-      ),
+      edit("If it is gone, list another in a TimeSyncConfig. That edit can be in the same run."),
     ],
+    workaround: edit("To let the nodes boot without the time, set that document's bootTimeout."),
     mayBeAllowed: false,
   },
   ImagePulls: {
@@ -122,7 +129,8 @@ export function judgeBoot(
     if (probe.mayBeAllowed && !unallowed.includes(fault)) return [];
     const overrides = probe.mayBeAllowed ? allowFaults([fault], allowedForRun) : [];
     const message = `${quote(fault)}. ${probe.consequence}`;
-    return refusal("unfinished-boot", message, ...probe.remedies, ...overrides);
+    const workaround = boot.required?.includes(fault.type) ? [] : (probe.workaround ?? []);
+    return refusal("unfinished-boot", message, ...probe.remedies.concat(workaround, overrides));
   });
 
   // Talos would also take an upgrade back, because the boot would not end.
@@ -144,6 +152,17 @@ export function checkBootEnds(
   const { conditions = [], timeFault = [] } = machine.details ?? {};
   const boot = { node, machine, image: node, config: node.machineConfig };
   return judgeBoot(boot, conditions.concat(timeFault), allow);
+}
+
+/** Refuses an edit after which any boot, as after a power cut, would wait for a silent server. */
+export function checkTimeBeforeWaiting(node: NodeSpec, machine: ConfiguredNode): Finding[] {
+  const { active, details } = machine;
+  const fault = details?.timeFault;
+  if (!fault || !beginsToWaitForTime(documentsIn(active), documentsIn(node.machineConfig)))
+    return [];
+  const message = `${quoteFault(fault, [active])}. With your edit, its next boot would wait for that server`;
+  const fix = edit("Bring the time server back first, list another, or set a bootTimeout.");
+  return [refusal("unfinished-boot", message, fix)];
 }
 
 /**
