@@ -11,7 +11,13 @@ import { overrideFor } from "../../config/checks.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { type ProxySettings, proxySettingsIn } from "../../machine-config/proxy.ts";
 import { hostPort } from "../../util/address.ts";
-import { type Declared, hostnamesOf, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import {
+  type Declared,
+  hostnamesOf,
+  isControlPlane,
+  type NodeRef,
+  type NodeSpec,
+} from "../model/declared.ts";
 import { aboutNodes, type Finding, refusal } from "../model/finding.ts";
 import type { Observed } from "../observe/observe.ts";
 import { edit } from "../stop/remedy.ts";
@@ -25,6 +31,10 @@ const asksProxy = (settings: ProxySettings | undefined, addresses: readonly stri
   !addresses.some((each) =>
     isExempt(new URL(`https://${hostPort(each, trustdPort)}`), settings.noProxy),
   );
+
+/** A proxy's URL without its login. A new password does not change where the proxy connects to. */
+const serverOf = (settings: ProxySettings | undefined) =>
+  settings?.proxy.replace(/(?<=^|\/\/)[^/]*@/, "");
 
 const problem =
   "no_proxy lacks the control plane, so a worker asks the proxy for its certificate at each " +
@@ -49,11 +59,32 @@ export function checkTrustdProxy({ nodes }: Declared, observed: Observed): Findi
     const machine = observed.nodes.get(node.hostname);
     if (machine?.state !== "configured" || !active) return false;
     const now = proxySettingsIn(active, machine.reportedSchematic ?? node.schematic);
-    return !asksProxy(now, addresses) || now?.proxy !== next?.proxy;
+    return !asksProxy(now, addresses) || serverOf(now) !== serverOf(next);
   });
   if (cutOff.length === 0) return [];
   const finding = refusal({ check: "trustd-proxy", subject: "" }, problem, edit(adviceFor(nodes)));
   return [aboutNodes(hostnamesOf(cutOff.map(({ node }) => node)), finding)];
+}
+
+/**
+ * Refuses to remove the last control plane node that workers reach without their proxy. No later
+ * plan would notice, because it cannot tell such a worker from one whose proxy has always worked.
+ *
+ * @param remaining - The addresses of the other control plane nodes.
+ * @param workerConfigs - The workers' active configs.
+ */
+export function checkTrustdWithout(
+  removed: NodeRef,
+  remaining: readonly string[],
+  workerConfigs: readonly string[],
+): Finding[] {
+  const isCutOff = workerConfigs
+    .map((config) => proxySettingsIn(config, ""))
+    .some((settings) => !asksProxy(settings, [removed.address]) && asksProxy(settings, remaining));
+  if (!isCutOff) return [];
+  const advice = `Add the nodes' subnet to no_proxy, or at least ${remaining.join(",")}, and apply that.`;
+  const message = `without ${removed.hostname}, ${problem}`;
+  return [refusal({ check: "trustd-proxy", subject: "" }, message, edit(advice))];
 }
 
 /** Warns of the same without a cluster, which alone shows whether such a proxy already works. */
