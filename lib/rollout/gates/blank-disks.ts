@@ -18,6 +18,8 @@ import type { DataLoss } from "../observe/data/loss.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
 import { busyBoxImage } from "../probes/checks.ts";
 import { StopError } from "../stop/error.ts";
+import { repair } from "../stop/remedy.ts";
+import { withRemedies } from "../stop/stop.ts";
 import { checkUnsignedData } from "../validation/install-data.ts";
 import { creatablePlacementsOn, createdAtBoot } from "../validation/volumes.ts";
 
@@ -42,8 +44,17 @@ export async function assertDisksBlank(
     : createdAtBoot(observedNode);
   const losses = await findUnsignedData(context, node, active, placements, node.eraseData);
   const refusals = checkUnsignedData(node, losses).filter(prevents);
-  if (refusals.length > 0) throw new StopError(refusedStopOf(node, refusals));
+  if (refusals.length === 0) return;
+  const remedies = losses.some(({ isUnread }) => isUnread) ? [letNodePull] : [];
+  throw new StopError(withRemedies(refusedStopOf(node, refusals), remedies));
 }
+
+const letNodePull = repair(
+  `To have the disk read, let the node pull ${busyBoxImage}. If your edit fixes that, apply it ` +
+    "first, without the volume.",
+);
+
+type UnsignedData = DataLoss & { readonly isUnread: boolean };
 
 /**
  * Lists the disks of these volumes that look blank, but hold data or cannot be read.
@@ -57,8 +68,8 @@ export async function findUnsignedData(
   config: string,
   placements: readonly Placement[],
   skipped: readonly string[] = [],
-): Promise<DataLoss[]> {
-  const losses: DataLoss[] = [];
+): Promise<UnsignedData[]> {
+  const losses: UnsignedData[] = [];
   for (const disk of blankLookingDisksOf(placements)) {
     if (skipped.includes(diskIdOf(disk))) continue;
     const isBlank = await readDisk(context, node, disk);
@@ -67,7 +78,7 @@ export async function findUnsignedData(
       isBlank === false
         ? "data without a signature"
         : `cannot be read: ${hideQuotedValues(isBlank.message, [config])}`;
-    losses.push(lossOfWholeDisk(node.hostname, disk, content));
+    losses.push({ ...lossOfWholeDisk(node.hostname, disk, content), isUnread: isBlank !== false });
   }
   return losses;
 }
