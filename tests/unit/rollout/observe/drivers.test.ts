@@ -50,6 +50,7 @@ test.each<[string, object]>([
   ["a zone with two nodes", on(term("room", "attic"))],
   ["a zone whose nodes are absent", on(term("room", "cellar"))],
   ["a node's share", sharedBy("192.0.2.2")],
+  ["a node's share, by its name in DNS", sharedBy("B.example.com")],
   ["a Service's address", sharedBy("10.96.0.9")],
   ["a Service's name", sharedBy("export.disks.svc.cluster.local")],
 ])("a volume on %s needs a check", async (_, spec) => expect(await isUnchecked(spec)).toBe(true));
