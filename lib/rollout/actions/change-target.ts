@@ -32,6 +32,8 @@ export interface ChangeTarget {
   readonly pulls?: NodePulls;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  /** Whether the run's plan has an upgrade of Kubernetes. */
+  readonly isInKubernetesUpgrade?: boolean;
   /** Whether the run creates the cluster. */
   readonly isNewCluster?: boolean;
   /** Undefined outside a rollout: in a new cluster, and during a restore. */
