@@ -80,7 +80,12 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 	ip := pod.Status.PodIP
 
 	if pod.Status.Phase != corev1.PodRunning {
-		if err := k.checkReferences(ctx, pod); err != nil {
+		err := k.checkReferences(ctx, pod)
+		// A kubelet reads a container's variables after the pull (lib/rollout/probes/app-images.ts).
+		if controlplane.HasStatusCode(err, http.StatusNotFound) &&
+			len(pod.Spec.Containers[0].EnvFrom) > 0 {
+			return k.setWaiting(ctx, pod, "CreateContainerConfigError", err.Error())
+		} else if err != nil {
 			return err
 		}
 

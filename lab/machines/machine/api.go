@@ -64,6 +64,7 @@ func (t *runningTalos) serveLocally() error {
 
 	if t.talosAtLeast("v1.13") { // on older nodes, talosctl falls back to MachineService
 		machine.RegisterImageServiceServer(t.localServer, imageService{runningTalos: t})
+		machine.RegisterDebugServiceServer(t.localServer, debugService{runningTalos: t})
 		machine.RegisterLifecycleServiceServer(t.localServer, lifecycleService{runningTalos: t})
 	}
 

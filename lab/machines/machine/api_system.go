@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cosi-project/runtime/pkg/safe"
+	"github.com/siderolabs/talos/pkg/machinery/api/common"
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
 	"github.com/siderolabs/talos/pkg/machinery/api/storage"
 	"github.com/siderolabs/talos/pkg/machinery/compatibility"
@@ -78,7 +79,8 @@ func (s imageService) Pull(
 	in *machine.ImageServicePullRequest,
 	stream grpc.ServerStreamingServer[machine.ImageServicePullResponse],
 ) error {
-	if !s.criStatus().Healthy {
+	// The containerd that runs in memory, which talosctl debug uses, is always there.
+	if in.GetContainerd().GetDriver() == common.ContainerDriver_CRI && !s.criStatus().Healthy {
 		return errNoCRI
 	}
 
