@@ -1,15 +1,16 @@
 /** Tries the objects that a Kubernetes upgrade applies after the last node. It changes nothing. */
 
+import { isDeepStrictEqual } from "node:util";
 import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { ManifestObject } from "../../clients/talos/api.ts";
 import { inlineObjectsIn } from "../../config/apps/rendered.ts";
 import { findApiRemoval } from "../../config/machines/removed-settings.ts";
-import { deploysCni, deploysCoreDns, deploysKubeProxy } from "../../machine-config/addons.ts";
-import { manifestEditsIn } from "../../machine-config/bootstrap-manifests.ts";
+import { deploysCni, deploysCoreDns } from "../../machine-config/addons.ts";
 import { imageIn } from "../../machine-config/kubernetes-versions.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import type { SettingName } from "../../machine-config/settings.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import { memoize } from "../../util/memoize.ts";
 import { valueAt } from "../../util/values.ts";
@@ -26,43 +27,56 @@ export type ManifestProblem = { readonly name: string; readonly reason: string }
   | { readonly type: "rejected"; readonly isEdited: boolean }
 );
 
-/** The add-ons that Talos renders itself, and the names of their objects. */
+/** The add-ons that Talos renders itself, apart from kube-proxy, and the names of their objects. */
 const addons = [
   { setting: "coreDns", isOn: deploysCoreDns, names: /^((system:)?coredns|kube-dns)$/ },
-  { setting: "proxy", isOn: deploysKubeProxy, names: /^kube-proxy(-config-\w+)?$/ },
   { setting: "cni", isOn: deploysCni, names: /^(kube-)?flannel(-cfg)?$/ },
 ] as const;
 
 const idOf = (object: ManifestObject) =>
   [object.kind, namespaceOf(object), object.metadata.name].join("/");
+const kubeProxyId = "DaemonSet/kube-system/kube-proxy";
 
 /**
- * Predicts what a node renders once it has its declared config, from what it renders now. Inline
- * manifests are taken as declared, an add-on that is switched off is left out, and kube-proxy gets
- * its new image. Only Talos knows what any other edit renders.
+ * Returns a function that says what a node's pending edit does to an object that the node renders
+ * now. An upgrade applies the manifests before that edit, so it leaves out an object that the edit
+ * `replaces` or drops. Only Talos knows whether the edit alters an object that it `may alter`.
+ * kube-proxy always gets its new version first.
  */
-function predictObjects(rendered: readonly ManifestObject[], active: string, declared: string) {
-  const inline = inlineObjectsIn(declared) as ManifestObject[];
-  const replaced = new Set([...(inlineObjectsIn(active) as ManifestObject[]), ...inline].map(idOf));
-  const edits = manifestEditsIn(active, declared);
-  const editsUrls = changesBetween(active, declared).some(({ path }) =>
-    overlaps(path, "manifestUrls"),
-  );
-  const others = rendered.flatMap((object) => {
-    if (replaced.has(idOf(object))) return [];
+export function effectOfEdit(active: string, declared: string) {
+  const objectsIn = (config: string) =>
+    new Map((inlineObjectsIn(config) as ManifestObject[]).map((each) => [idOf(each), each]));
+  const [before, after] = [objectsIn(active), objectsIn(declared)];
+  const edits = (setting: SettingName) =>
+    changesBetween(active, declared).some(({ path }) => overlaps(path, setting));
+  return (object: ManifestObject): "none" | "replaces" | "may alter" => {
+    const id = idOf(object);
+    if (!before.has(id) && object.metadata.name.startsWith("kube-proxy")) return "none";
+    if (before.has(id))
+      return isDeepStrictEqual(before.get(id), after.get(id)) ? "none" : "replaces";
     const addon = addons.find(
       ({ isOn, names }) => isOn(documentsIn(active)) && names.test(object.metadata.name),
     );
-    if (!addon) return { object, isEdited: editsUrls };
-    if (!addon.isOn(documentsIn(declared))) return [];
-    const isEdited = edits.some(({ path }) => overlaps(path, addon.setting));
-    return { object: withProxyImage(object, imageIn(declared, "kube-proxy")), isEdited };
-  });
+    if (addon && !addon.isOn(documentsIn(declared))) return "replaces";
+    return edits(addon?.setting ?? "manifestUrls") ? "may alter" : "none";
+  };
+}
+
+/** Lists what the run applies: the objects that stay, and the new ones of the inline manifests. */
+function predictObjects(rendered: readonly ManifestObject[], active: string, declared: string) {
+  const effectOn = effectOfEdit(active, declared);
+  const inline = inlineObjectsIn(declared) as ManifestObject[];
+  const others = rendered
+    .filter((each) => effectOn(each) !== "replaces" && !inline.map(idOf).includes(idOf(each)))
+    .map((each) => ({
+      object: withProxyImage(each, imageIn(declared, "kube-proxy")),
+      isEdited: effectOn(each) === "may alter",
+    }));
   return [...others, ...inline.map((object) => ({ object, isEdited: false }))];
 }
 
 function withProxyImage(object: ManifestObject, image: string | undefined): ManifestObject {
-  if (!image || idOf(object) !== "DaemonSet/kube-system/kube-proxy") return object;
+  if (!image || idOf(object) !== kubeProxyId) return object;
   const copy = structuredClone(object);
   const containers = valueAt(copy.spec, "template", "spec", "containers") as { name: string }[];
   for (const container of containers)

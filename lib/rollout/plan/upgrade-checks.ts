@@ -101,7 +101,10 @@ function judgeManifest(problem: ManifestProblem): Finding | undefined {
         `the upgrade applies Talos's manifests again, and Kubernetes rejects ${name}` +
           `${problem.isEdited ? " as it is before this edit" : ""}: ${reason}`,
         repair("Change the object in the cluster, or the policy that rejects it."),
-        edit("Correct the object's manifest in your patches, or switch that manifest off."),
+        edit(
+          "Correct the object's manifest in your patches, or switch that manifest off. For " +
+            "kube-proxy, do that in a run without the upgrade.",
+        ),
       );
   }
 }

@@ -193,18 +193,23 @@ describe("the dry run of Talos's manifests", () => {
     expectStopped(await sim.up(), { check: "rejected-manifest" });
   });
 
-  test("leaves out an add-on that the same edit switches off", async () => {
+  test("refuses for kube-proxy whatever the edit, which only follows the upgrade", async () => {
     const sim = await rejecting("kube-proxy");
     sim.stack.patch({ cluster: { proxy: { disabled: true } } });
-    expect(await refusalsOf(sim)).toBe("");
-    expect(await previewText(sim)).not.toContain("policy.test");
+    expectStopped(await sim.up(), { check: "rejected-manifest" });
   });
 
-  test("only warns of an add-on whose settings the same edit changes", async () => {
-    const sim = await rejecting("kube-proxy");
-    sim.stack.patch({ cluster: { proxy: { extraArgs: { v: "2" } } } });
-    expect((await sim.preview()).prevented.refusals).toEqual([]);
-    expect(await previewText(sim)).toContain("as it is before this edit");
+  test.for([
+    ["switches off", { disabled: true }, false],
+    ["changes", { image: "registry.test/coredns:2" }, true],
+  ] as const)("lets an add-on pass that the same edit %s", async ([, coreDNS, warns]) => {
+    const sim = await rejecting("coredns");
+    const corefile = { ...settings("a"), metadata: { name: "coredns", namespace: "apps" } };
+    rewriteTalos("manifests", (objects) => [...objects, corefile]);
+    expectStopped(await sim.up(), { check: "rejected-manifest" });
+    sim.stack.patch({ cluster: { coreDNS } }, "c1");
+    expect((await previewText(sim)).includes("as it is before this edit")).toBe(warns);
+    await converge(sim);
   });
 
   test("tries an inline manifest as it is declared", async () => {
