@@ -122,6 +122,10 @@ export async function up(
   const waitFile = `${ending}.waits`;
   for (const file of [ending, waitFile]) rmSync(file, { force: true });
   saveOutcome(undefined);
+  const stopsToWait = () => {
+    const cause = readIfPresent(waitFile);
+    return cause === "window" || (cause === "leader" && after === "waiting");
+  };
 
   // The preview stays, because only a preview can read the nodes' generations in Pulumi's state.
   const args = ["up", "--yes", "--non-interactive", "--color=never", "--suppress-outputs"];
@@ -134,14 +138,13 @@ export async function up(
       const { registerSecureSettings, runAndShow } = await import("./run.ts");
       await registerSecureSettings(stack);
       const env = { PHOEBE_SAVE_ENDING: ending, PHOEBE_BACKUP_DIR: backupDir };
-      return runAndShow("pulumi", args, env, cancelled);
+      return runAndShow("pulumi", args, env, cancelled, withoutDiagnostics(stopsToWait));
     });
-    const cause = readIfPresent(waitFile);
-    const isWaiting = cause === "window" || (cause === "leader" && after === "waiting");
-    const failure = isWaiting ? "waiting" : "failed";
-    const success = cause === "later" ? "waiting" : "passed";
+    const failure = stopsToWait() ? "waiting" : "failed";
+    const success = readIfPresent(waitFile) === "later" ? "waiting" : "passed";
     const status = exitCode === 0 ? success : failure;
     saveOutcome(status);
+    if (status === "waiting") console.log("Nothing has failed. The job is waiting for a window.");
     if (process.env.GITHUB_OUTPUT) appendFileSync(process.env.GITHUB_OUTPUT, `status=${status}\n`);
     return status === "failed" ? exitCodes.error : exitCodes.success;
   } catch (error) {
@@ -149,6 +152,18 @@ export async function up(
     saveOutcome("failed");
     throw error;
   }
+}
+
+/**
+ * Returns a filter that ends Pulumi's output at its diagnostics, if the run has only stopped to wait.
+ * They would repeat that stop as an error, with a stack trace.
+ */
+function withoutDiagnostics(stopsToWait: () => boolean): (line: string) => boolean {
+  let hasEnded = false;
+  return (line) => {
+    hasEnded ||= line === "Diagnostics:" && stopsToWait();
+    return !hasEnded;
+  };
 }
 
 /**

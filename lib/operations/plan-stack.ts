@@ -1,9 +1,8 @@
 /** Plans a whole stack, nodes and apps, against the real cluster. */
 
-import { resolve } from "node:path";
 import { kubeconfigFor } from "../clients/credentials.ts";
 import { apiServerUrl } from "../clients/kubernetes/client.ts";
-import { chartPath } from "../config/apps/charts.ts";
+import { fetchChart, resolveChart } from "../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../config/apps/types.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { findNextOpening } from "../config/maintenance.ts";
@@ -41,7 +40,7 @@ import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
 import { allowedNamesOf, type ClosedWindow, type PlanSources } from "../rollout/plan/sources.ts";
-import { RetryableError } from "../util/errors.ts";
+import { RetryableError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
 import type { Applied } from "./team/applied.ts";
@@ -85,7 +84,7 @@ export function connectToObserve(stack: OpenedStack, options: Options = {}): Rea
 /**
  * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`.
  *
- * @param mode - `status` is like `preview`, but renders no chart, and so needs none.
+ * @param mode - `status` is like `preview`, but plans no release, and so needs no chart.
  * @param confirmed - What each preview that the user has confirmed allows this run to do, oldest
  *   first.
  */
@@ -139,7 +138,7 @@ export async function planStack(
   return { ...sources, plan: plan(sources), stack, flux };
 }
 
-/** Says what decides about the manual edits of releases. A status renders no chart. */
+/** Says what decides about the manual edits of releases. */
 function repairScopeOf(
   context: RealContext,
   stack: OpenedStack,
@@ -148,10 +147,16 @@ function repairScopeOf(
 ): RepairScope {
   const baseline = baselineIn(nodes.observed);
   const render = async (release: Release) => {
-    const chart = resolve(projectRoot, chartPath(stack, release));
     const helm = connectHelm(context, stack, nodes);
     const mayReadCluster = mode === "up" || !areFilesUntrusted();
-    return helm && (await renderTemplates(helm, { ...release, chart }, { mayReadCluster }));
+    try {
+      const chart = await fetchChart(projectRoot, resolveChart(stack, release), context.signal);
+      return helm && (await renderTemplates(helm, { ...release, chart }, { mayReadCluster }));
+    } catch (error) {
+      // A status has to work without Helm, and without the chart's repository.
+      if (error instanceof UserError) return undefined;
+      throw error;
+    }
   };
   return {
     allow: allowedNamesOf(nodes),
@@ -159,7 +164,7 @@ function repairScopeOf(
     isUnfinished: baseline !== undefined,
     changed: releasesIn(baseline),
     confirmed: nodes.confirmed,
-    render: mode === "status" ? undefined : render,
+    render,
   };
 }
 

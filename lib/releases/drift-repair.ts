@@ -25,7 +25,7 @@ export interface RepairScope extends Allowed {
   /** The releases that this rollout has changed. An edit of their files is a fix or a revert. */
   readonly changed?: readonly string[];
   readonly confirmed: readonly Pick<Limits, "releases">[];
-  /** Renders a release's files, or returns undefined if that fails. Absent if no chart is at hand. */
+  /** Renders a release's files, or returns undefined if that fails. */
   readonly render?: (release: Release) => Promise<readonly KubernetesObject[] | undefined>;
 }
 
