@@ -27,7 +27,7 @@ export async function keepToWindows(lab: Lab): Promise<void> {
     lab.kubectl("get", `--namespace=${namespace}`, object, `--output=jsonpath={${path}}`);
   const readAll = () =>
     Promise.all([
-      read("kube-system", "daemonset/cilium", ".spec.template.metadata.labels.edited"),
+      read("kube-system", "daemonset/cilium", "..priorityClassName"),
       read("night", "deployment/web", "..containers[0].image"),
       read("day", "configmap/web", ".data.version"),
     ]);
@@ -43,20 +43,20 @@ export async function keepToWindows(lab: Lab): Promise<void> {
 
   await step("outside a window, a job leaves only what restarts pods, and succeeds", async () => {
     const values = readFileSync(join(lab.folder, "files", cilium, "values.yaml"), "utf8");
-    lab.write(`${cilium}/values.yaml`, `${values}podLabels: { edited: "once" }\n`);
+    lab.write(`${cilium}/values.yaml`, `${values}priorityClassName: system-cluster-critical\n`);
     declare("2");
     const { log, report } = await runJob(closed);
     expect(log).not.toContain("error:");
     expect(report).toMatch(
       /⏳.*window at .* UTC: kube-system\/cilium, Deployment.apps\/night\/web/s,
     );
-    expect(await readAll()).toEqual(["", "web:1", "2"]);
+    expect(await readAll()).toEqual(["system-node-critical", "web:1", "2"]);
     expect((await lab.spawn("phoebe", ["status"])).all).toContain("The next maintenance window");
   });
 
   await step("in the window, a job applies the rest", async () => {
     expect((await runJob("* * * * *")).report).toContain("✅");
-    expect(await readAll()).toEqual(["once", "web:2", "2"]);
+    expect(await readAll()).toEqual(["system-cluster-critical", "web:2", "2"]);
     await lab.expectEmptyPreview();
   });
   await lab.configure({ maintenance: { windows: [] } });
