@@ -15,16 +15,24 @@ export async function registerSecureSettings(name: string | undefined): Promise<
   await decryptSettings(locateStack(name || (await selectedStack())));
 }
 
-/** Runs a program, and shows its output without secrets and without commands for a CI runner. */
+/**
+ * Runs a program, and shows its output without secrets and without commands for a CI runner.
+ *
+ * @param isShown - Selects the lines of the standard output.
+ */
 export async function runAndShow(
   program: string,
   args: readonly string[],
   env?: Record<string, string>,
   cancelSignal?: AbortSignal,
+  isShown: (line: string) => boolean = () => true,
 ): Promise<{ output: string; errors: string; exitCode: number | undefined }> {
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
     yield filterText(String(line));
+  }
+  function* selectLine(line: unknown) {
+    if (isShown(String(line))) yield line;
   }
   const child = execa(program, args, {
     cwd: projectRoot,
@@ -35,7 +43,7 @@ export async function runAndShow(
     all: true,
     reject: false,
     stdin: "ignore",
-    stdout: redactLine,
+    stdout: [selectLine, redactLine],
     stderr: redactLine,
   });
   child.all.pipe(process.stdout, { end: false });
