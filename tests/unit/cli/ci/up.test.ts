@@ -398,7 +398,9 @@ test.each([
 ])("ci up that stops for its %s, after %j, exits with %i", async (cause, after, exitCode, icon) => {
   const { run } = cliProject(
     {},
-    { pulumi: `printf ${cause} > "$PHOEBE_SAVE_ENDING.waits"; printf 'Diagnostics:\\ntrace\\n'; exit 1` },
+    {
+      pulumi: `printf ${cause} > "$PHOEBE_SAVE_ENDING.waits"; printf 'Diagnostics:\\ntrace\\n'; exit 1`,
+    },
   );
   const result = await run("ci", "up", "out", "--snapshots", project(), "--after", after);
   expect(result.exitCode).toBe(exitCode);
