@@ -9,6 +9,7 @@ import { type Literals, literalsOf } from "../machine-config/literals.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
+import { attempt, UserError } from "../util/errors.ts";
 import { isIgnored } from "../util/git.ts";
 import {
   containsSecret,
@@ -16,11 +17,14 @@ import {
   registerPublicValues,
   registerSecrets,
 } from "../util/redact.ts";
+import { stringsIn } from "../util/values.ts";
 import { fetchCharts } from "./apps/charts.ts";
+import { type Clash, leaveOutObjects, leaveOutReleases } from "./apps/leave-out.ts";
 import { fillManifests } from "./apps/manifests.ts";
 import { readApps } from "./apps/read.ts";
-import type { Apps } from "./apps/types.ts";
+import type { Apps, KubernetesObject } from "./apps/types.ts";
 import { identityOf } from "./apps/types.ts";
+import { describeUnevaluated } from "./apps/unevaluated.ts";
 import { withCheckName } from "./checks.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { listLeaders } from "./follows.ts";
@@ -41,6 +45,7 @@ import { type Patch, readPatches } from "./machines/patches.ts";
 import {
   checkRemovedApis,
   checkRemovedSettings,
+  findApiRemoval,
   versionWarnings,
 } from "./machines/removed-settings.ts";
 import { fillConfig, renderDefaults, renderNodes } from "./machines/render.ts";
@@ -59,7 +64,11 @@ import {
   readSecretsFile,
 } from "./secrets/bundle.ts";
 import { findPrivateFiles } from "./secrets/plaintext-files.ts";
-import { referencesInPatch, type SecretsByReference } from "./secrets/references.ts";
+import {
+  type Reference,
+  referencesInPatch,
+  type SecretsByReference,
+} from "./secrets/references.ts";
 import { type RepositoryTexts, repositoryTextsOf } from "./secrets/repository-texts.ts";
 import { plainSecretsIn, privateSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
@@ -176,7 +185,7 @@ async function readReferencedFiles(
   errors.collect(() => listLeaders(root, cluster.follows));
   const patches = errors.collect(() => readPatches(root, cluster, images));
   if (patches) registerSecrets(findPrivateSecrets(root, patches));
-  const apps = errors.collect(() => readApps(root, cluster.apps));
+  const apps = errors.collect(() => readSupportedApps(root, cluster));
   const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
   errors.collect(() => assertBundleEncrypted(root, basename(stackFile), cluster.secrets));
   errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
@@ -190,13 +199,17 @@ async function readReferencedFiles(
   const rendered = references && (await errors.collectAsync(renderNodes(cluster, patches)));
   const configs = rendered?.configs;
   await compiling;
+  const clashes: Clash[] = [];
   if (configs && patches) {
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
     errors.collect(() => checkCreatedFiles(configs, patches));
     errors.collect(() => checkKubeletSysctls(configs, patches));
     errors.collect(() => checkEtcdFlags(cluster, configs, patches));
     errors.collect(() => checkInstallExtensions(cluster, configs, patches));
-    if (apps) errors.collect(() => checkTalosApps(cluster, configs, patches, apps.releases));
+    if (apps)
+      errors.collect(() =>
+        clashes.push(...checkTalosApps(cluster, configs, patches, apps.releases)),
+      );
   }
   const layoutWarnings = (configs && errors.collect(() => checkLayouts(cluster, configs))) ?? [];
   if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
@@ -204,7 +217,21 @@ async function readReferencedFiles(
   if (!schematics || !patches || !apps || !rendered)
     throw new Error("a file failed to load without reporting an error");
   const fileWarnings = [...rendered.warnings, ...layoutWarnings, ...secretsWarnings];
-  return { schematics, images, patches, apps, configs: rendered.configs, fileWarnings };
+  const checked = withWarningSince(apps, leaveOutReleases(apps, clashes));
+  return { schematics, images, patches, apps: checked, configs: rendered.configs, fileWarnings };
+}
+
+/** Reads the apps, without those objects of Flux's files whose API Kubernetes has removed. */
+function readSupportedApps(root: string, { apps, kubernetesVersion }: Cluster): Apps {
+  const all = readApps(root, apps);
+  const findRemoval = (object: KubernetesObject) => findApiRemoval(object, kubernetesVersion);
+  return withWarningSince(all, leaveOutObjects(all, findRemoval));
+}
+
+/** Warns of the parts that were left out of the apps since `before`. */
+function withWarningSince<T extends Apps>(before: Apps, apps: T): T {
+  const added = describeUnevaluated(apps.unevaluated.slice(before.unevaluated.length));
+  return { ...apps, warnings: [...apps.warnings, ...added] };
 }
 
 /**
@@ -259,9 +286,9 @@ export async function openStack(
   const inPatches = searchPatches(patches, referencesInPatch);
   const names = stack.nodes.flatMap(({ hostname, address }) => [hostname, address]);
   registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
-  const [generated, { bundle, values }, extensions] = await Promise.all([
+  const [generated, { bundle, values, failure }, extensions] = await Promise.all([
     generatedTextOf(stack),
-    openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
+    openSecretsOf(root, stack, inPatches),
     charts ? checkSchematics(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
@@ -270,17 +297,39 @@ export async function openStack(
   const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
   const secrets = [...privateValuesOf(bundle), ...referenced, ...findPrivateSecrets(root, patches)];
   const secretConfigs = await fillConfigs(stack, bundle, values);
+  const findCause = (object: KubernetesObject) => {
+    const filled = attempt(() => fillManifests([{ objects: [object] }], values));
+    return filled instanceof UserError ? (failure ?? filled).message : undefined;
+  };
+  const usable = withWarningSince(stack, leaveOutObjects(stack, findCause));
   return {
-    ...stack,
+    ...usable,
     bundle,
     secretConfigs,
     literals: findLiterals(root, stack, secretConfigs),
     repository: repositoryTextsOf(root, generated),
     secretValues: [...new Set(secrets)].filter(containsSecret),
-    manifests: fillManifests(stack.manifests, values),
-    warnings: [...stack.warnings, ...extensions],
+    manifests: fillManifests(usable.manifests, values),
+    warnings: [...usable.warnings, ...extensions],
     runId: randomUUID(),
   };
+}
+
+/**
+ * Opens the bundle, and resolves all references. If that only works without the references in Flux's
+ * files, which may be encrypted for Flux alone, those get no values, and `failure` says why.
+ */
+async function openSecretsOf(root: string, stack: Stack, inPatches: readonly Reference[]) {
+  const open = (references: readonly Reference[]) =>
+    openSecrets(root, stack.secrets, [...inPatches, ...references], stack.secretValuesFile);
+  try {
+    return { ...(await open(stack.references)), failure: undefined };
+  } catch (failure) {
+    const texts = stringsIn(stack.manifests.filter(({ part }) => !part)).map((it) => it.trimEnd());
+    const own = stack.references.filter(({ reference }) => texts.includes(reference.trimEnd()));
+    if (!(failure instanceof UserError) || own.length === stack.references.length) throw failure;
+    return { ...(await open(own)), failure };
+  }
 }
 
 /** Whether two loads of a stack have read the same files and secrets. Their settings may differ. */

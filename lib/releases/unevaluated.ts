@@ -1,12 +1,15 @@
 /** Refuses a run that would install what cannot be evaluated (config/apps/unevaluated.ts). */
 
 import {
+  type AddOn,
   type Apps,
   type FluxRelease,
   releaseKeyOf,
   type Unevaluated,
 } from "../config/apps/types.ts";
 import { listByFile, unevaluatedReleasesIn } from "../config/apps/unevaluated.ts";
+import { deploysAddOn } from "../config/machines/addon-checks.ts";
+import { isControlPlane } from "../rollout/model/declared.ts";
 import { applyOverrides, type Finding, refusal } from "../rollout/model/finding.ts";
 import { createsCluster } from "../rollout/model/plan.ts";
 import { isNewCluster } from "../rollout/observe/observe.ts";
@@ -52,6 +55,22 @@ async function isKnownAbsent(api: ApiReader, release: FluxRelease): Promise<bool
   }
 }
 
+/** Refuses an edit with which Talos begins to deploy an add-on that a release of Flux replaces. */
+function checkNewAddOns(parts: readonly Unevaluated[], { declared, observed }: PlanSources) {
+  const configs = declared.nodes.filter(isControlPlane).flatMap(({ hostname }) => {
+    const machine = observed.nodes.get(hostname);
+    return machine?.state === "configured" ? machine.active : [];
+  });
+  const isNew = (addOn: AddOn) =>
+    configs.length > 0 && !configs.some((config) => deploysAddOn(config, addOn));
+  return parts.flatMap(({ file, replaces = [] }) =>
+    replaces.filter(isNew).map((subject) => {
+      const message = `Talos would begin to deploy ${subject}, which the release in ${file} replaces`;
+      return refusal({ check: "duplicate-add-on", subject }, message, edit("Remove one of them."));
+    }),
+  );
+}
+
 /** Returns a refusal for each part that the run needs. A new cluster needs them all. */
 export async function checkUnevaluated(
   api: ApiReader | undefined,
@@ -74,6 +93,8 @@ export async function checkUnevaluated(
       ),
     ),
   );
+  const clashing = stack.unevaluated.filter(({ replaces }) => replaces);
+  const ofAddOns = clashing.length > 0 ? checkNewAddOns(clashing, sources) : [];
   const allowed = { allow: allowedNamesOf(sources), allowedForRun: sources.allowedForRun };
-  return applyOverrides(refusals, allowed);
+  return applyOverrides([...refusals, ...ofAddOns], allowed);
 }

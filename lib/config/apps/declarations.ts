@@ -2,6 +2,7 @@
 
 import { ConfigError, type ErrorCollector } from "../../util/config-error.ts";
 import type { FluxContext, FluxTree } from "./flux/tree.ts";
+import { leaveOutObjects } from "./leave-out.ts";
 import { type OwnRelease, withOwn } from "./own-release.ts";
 import { sortReleases } from "./release-order.ts";
 import type { ManifestReferences } from "./schemas.ts";
@@ -84,9 +85,11 @@ export const releaseKeysIn = (declarations: readonly Declaration[]) => [
  * @throws {UserError} If something is declared twice, or the releases cannot be ordered.
  */
 export function combineDeclarations(declarations: readonly Declaration[]): Omit<Apps, "warnings"> {
-  const { manifests, locations, fluxNamespaces } = combineManifests(
-    ofType("manifests", declarations),
-  );
+  const { fluxNamespaces, ...combined } = combineManifests(ofType("manifests", declarations));
+  const { manifests, locations, unevaluated } = withoutRepeatsOfFlux({
+    ...combined,
+    unevaluated: ofType("unevaluated", declarations).map(({ part }) => part),
+  });
   const releases = releasesIn(declarations);
   assertNoDuplicates({ releases, locations });
 
@@ -107,7 +110,7 @@ export function combineDeclarations(declarations: readonly Declaration[]): Omit<
     namespaces,
     releases: sortReleases(releases.map(withoutSkipped)),
     incompleteReleases,
-    unevaluated: ofType("unevaluated", declarations).map(({ part }) => part),
+    unevaluated,
     manifests,
     locations,
     references: ofType("references", declarations).flatMap(({ references }) => references),
@@ -142,6 +145,18 @@ function combineManifests(declarations: readonly ManifestsDeclaration[]) {
     .filter(({ kept }) => kept.length > 0)
     .map(({ group, kept }) => ({ ...group, objects: kept.map(([object]) => object) }));
   return { manifests, locations: new Map(groups.flatMap(({ kept }) => kept)), fluxNamespaces };
+}
+
+/** Leaves out each object of Flux's files that phoebe's own files, or an earlier file, declare too. */
+function withoutRepeatsOfFlux(apps: Pick<Apps, "manifests" | "locations" | "unevaluated">) {
+  const ownFirst = apps.manifests.toSorted((a, b) => Number(!!a.part) - Number(!!b.part));
+  const objects = ownFirst.flatMap((group) => group.objects);
+  const byIdentity = Map.groupBy(objects, identityOf);
+  return leaveOutObjects(apps, (object) => {
+    const [first = object] = byIdentity.get(identityOf(object)) ?? [];
+    if (first === object) return undefined;
+    return `${identityOf(object)} is declared twice, also in ${apps.locations.get(first)}. Remove one`;
+  });
 }
 
 function assertNoDuplicates({ releases, locations }: Pick<Apps, "releases" | "locations">): void {

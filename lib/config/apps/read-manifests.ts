@@ -44,7 +44,7 @@ export function readReferencedManifests(
     const substituted = documents.map((each) => substituteAll(context, each));
     return [
       { type: "references", references },
-      ...declareObjects(own, substituted, { ...placement, namespace, createOnly: true }),
+      ...declareObjects(own, substituted, { ...placement, namespace, createOnly: true, part }),
     ];
   };
   return declared.manifests.flatMap((entry) => {

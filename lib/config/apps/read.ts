@@ -105,7 +105,7 @@ function fluxTreeOf(root: string, files: readonly FluxFile[]): FluxTree {
 /** Reads the namespaces and the manifests that a `flux.yaml` takes from Flux's files. */
 function readFluxManifests(reading: Reading, { file, declared, cluster }: FluxFile): Declaration[] {
   const part = { file, type: "objects before releases" } as const;
-  const placement = { namespace: "default", createOnly: true };
+  const placement = { namespace: "default", createOnly: true, part };
   const context = fluxContextOf(reading, file, declared);
   const namespaces = evaluate(reading, part, (own) => {
     if (cluster instanceof UserError) throw cluster;

@@ -57,6 +57,8 @@ export interface Manifests {
   release?: string;
   /** Set for objects from the user's Flux files: phoebe creates them, and Flux updates them. */
   createOnly?: boolean;
+  /** What refers to the Flux files that these objects come from. */
+  part?: FluxPart;
   objects: KubernetesObject[];
 }
 
@@ -73,7 +75,14 @@ export type FluxPart = {
 );
 
 /** A part that is left out, because Flux's files cannot be evaluated. */
-export type Unevaluated = FluxPart & { readonly causes: readonly string[] };
+export type Unevaluated = FluxPart & {
+  readonly causes: readonly string[];
+  /** The add-ons that both it and the declared machine configs deploy. */
+  readonly replaces?: readonly AddOn[];
+};
+
+/** What Talos can deploy, and a release can replace. */
+export type AddOn = "cni" | "kube-proxy" | "coredns";
 
 /** Everything that a stack installs in the cluster. */
 export interface Apps {

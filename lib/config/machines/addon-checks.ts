@@ -5,7 +5,8 @@ import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
 import { assertNoProblems, type Problem } from "../../util/config-error.ts";
-import type { Release } from "../apps/types.ts";
+import type { Clash } from "../apps/leave-out.ts";
+import type { AddOn, Release } from "../apps/types.ts";
 import { overrideFor, withCheckName } from "../checks.ts";
 import { hasOverride } from "../overrides.ts";
 import type { Cluster } from "../schema.ts";
@@ -38,6 +39,7 @@ const addOns = [
 /**
  * Refuses add-ons that both Talos and a release would deploy. Both maps are by hostname.
  *
+ * @returns The clashes that a commit to Flux's files can cause. Those must not invalidate the stack.
  * @throws {ConfigError} Names the patch that enables each.
  */
 export function checkTalosApps(
@@ -45,7 +47,8 @@ export function checkTalosApps(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
   releases: readonly Release[],
-): void {
+): Clash[] {
+  const clashes: Clash[] = [];
   const installed = releases.filter(({ lifecycle }) => lifecycle !== "crds");
   const problems: Problem[] = [];
   for (const { hostname } of nodes.filter(({ role }) => role === "controlplane")) {
@@ -58,11 +61,18 @@ export function checkTalosApps(
       const detail =
         `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them. If you need ` +
         `both, add ${override} to phoebe:allow`;
-      problems.push({ path, detail });
+      // Only phoebe's own files say that a release is the CNI.
+      if (release.lifecycle === "managed" || subject === "cni") problems.push({ path, detail });
+      else clashes.push({ release, addOn: subject, cause: `${path}: ${detail}` });
     }
   }
   assertNoProblems(withCheckName("duplicate-add-on", "patches and apps"), problems);
+  return clashes;
 }
+
+/** Whether Talos deploys an add-on with this machine config. */
+export const deploysAddOn = (config: string, addOn: AddOn): boolean =>
+  addOns.some(({ subject, isDeployed }) => subject === addOn && isDeployed(documentsIn(config)));
 
 function findEnablingPatch(patches: readonly Patch[], name: SettingName): string {
   const keys = pathsOf(name).map((path) => path.split(".").at(-1));

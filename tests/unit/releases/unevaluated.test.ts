@@ -60,3 +60,17 @@ test.each([
 ])("an override lets the run go on without the part (%#)", async (part, override) => {
   expect(await refusalsOf(part, "absent", sourcesOf("configured", [override]))).toEqual([]);
 });
+
+test.each([
+  ["begins to deploy", true, ["duplicate-add-on"]],
+  ["already deploys", false, []],
+])(
+  "if Talos %s what a release replaces, the refusals are as listed",
+  async (_, disabled, checks) => {
+    const sources = sourcesOf("configured");
+    const active = JSON.stringify({ version: "v1alpha1", cluster: { coreDNS: { disabled } } });
+    Object.assign(sources.observed.nodes.get("c1") as object, { active });
+    const part = { ...parts.release, replaces: ["coredns"] } as const;
+    expect(await refusalsOf(part, "installed", sources)).toEqual(checks);
+  },
+);
