@@ -174,7 +174,7 @@ async function assertReleased(stack: OpenedStack, exposed: readonly ExposedMachi
 /** Says what a preview cannot check. An update lacks a value only if `--target` skips its resource. */
 function reportMissing(missing: readonly string[]): void {
   if (missing.length === 0) return;
-  const lead = `Pulumi does not know ${abbreviate(missing)} yet`;
+  const lead = `Pulumi does not know ${missing.join(" and ")} yet`;
   if (!pulumi.runtime.isDryRun())
     throw new UserError(`${lead}. Run the update without --target and --exclude.`);
   log(

@@ -6,6 +6,7 @@
 
 import { z } from "zod";
 import { placeholderAddress } from "../util/address.ts";
+import { abbreviate } from "../util/strings.ts";
 import { isMapping } from "../util/values.ts";
 import { type PulumiState, type RecordKind, recordIn } from "./pulumi-state.ts";
 
@@ -31,8 +32,9 @@ export const listAwaitedNodes = ({ nodes }: Values): string[] =>
 /** Names the `from-program` settings that have no value, for messages. Without values, names all. */
 export function listMissingValues(settings: Values, values?: ProgramValues): string[] {
   const hostnames = listAwaitedNodes(settings).filter((each) => !values?.addresses.has(each));
+  const noun = hostnames.length > 1 ? "addresses" : "address";
   return [
-    ...hostnames.map((hostname) => `the address of ${hostname}`),
+    ...(hostnames.length > 0 ? [`the ${noun} of ${abbreviate(hostnames)}`] : []),
     ...(settings.endpoint === fromProgram && !values?.endpoint ? ["the endpoint"] : []),
   ];
 }

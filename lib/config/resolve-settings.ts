@@ -12,7 +12,6 @@ import { formatKeyPath } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { docLink, projectRoot } from "../util/paths.ts";
 import { registerSecrets } from "../util/redact.ts";
-import { abbreviate } from "../util/strings.ts";
 import { isMapping } from "../util/values.ts";
 import {
   listMissingValues,
@@ -116,7 +115,7 @@ export async function resolveSettings(
   const missing = listMissingValues(settings, values);
   if (missing.length === 0) return { settings: withProgramValues(settings, values), secrets };
   throw new UserError(
-    `Pulumi's state does not have ${abbreviate(missing)}, which the program supplies.\n` +
+    `Pulumi's state does not have ${missing.join(" and ")}, which the program supplies.\n` +
       (record
         ? `Run ${commandLine("up")} first, or undo that edit of ${stack.file} for now.`
         : `For a new cluster, run ${commandLine("up")} first.\n${withoutState}`),

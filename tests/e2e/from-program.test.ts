@@ -2,7 +2,7 @@
  * The addresses and the endpoint are Outputs of the user's program, and the cluster's keys are a
  * secret of the stack's config.
  */
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, parseDocument, stringify } from "yaml";
@@ -39,13 +39,12 @@ const addresses = ${JSON.stringify(addresses)};
 const machines = Object.fromEntries(stack.nodes.map(({ hostname }) => {
   const edit = hostname === "cloud-c1" ? JSON.parse(process.env.EDIT ?? "{}") : {};
   const { image = "old", label = "old", deleteBeforeReplace, isReserved, protect = true } = edit;
-  const power = (state) => \`node lab/main.ts fault \${hostname} \${state} --dir ${lab.folder} >&2\`;
+  const boot = \`node lab/main.ts fault \${hostname} on --dir ${lab.folder}\`;
   const resource = new local.Command(
     \`server-\${hostname}\`,
     {
-      create: \`\${power("on")} && printf \${addresses[hostname]}\`,
+      create: \`\${boot} >&2; printf \${addresses[hostname]}\`,
       update: \`printf \${addresses[hostname]}\`,
-      delete: \`echo \${hostname} >> ${lab.folder}/deleted && \${power("off")}\`,
       environment: { IMAGE: image, LABEL: label },
     },
     { protect, deleteBeforeReplace, replaceOnChanges: ["environment.IMAGE"] },
@@ -104,18 +103,29 @@ test("one program creates the machines and their cluster, and deletes no node's 
       document.setIn(["config", entry[0]], entry[1]);
     write(stackFile, String(document));
   };
+  const ofLab = parse(lab.read(stackFile));
   const named = (names: string[]) =>
     allNodes.filter(({ hostname }) => names.includes(hostname.replace("cloud-", "")));
   const declare = (...names: string[]) =>
-    configure({ nodes: named(names).map((node) => ({ ...node, address: "from-program" })) });
+    configure({
+      nodes: named(names).map((node) => ({ ...node, address: "from-program" })),
+      // The lab's overrides for its hardware must name declared nodes.
+      allow: ofLab.config["phoebe:allow"].filter((override: string) =>
+        names.some((name) => override.includes(`/cloud-${name}`)),
+      ),
+    });
   const expectNodes = async (...names: string[]) =>
     expect(await lab.nodeStatuses()).toEqual(
       Object.fromEntries(named(names).map(({ hostname }) => [hostname, "Ready"])),
     );
-  const listDeleted = () =>
-    existsSync(join(lab.folder, "deleted")) ? lab.read("deleted").trim().split("\n") : [];
+  /** Lists the servers' URNs and IDs. Pulumi keeps a resource until it has deleted it. */
+  const listServers = async () => {
+    const state = JSON.parse(await lab.run("pulumi", "stack", "export"));
+    const resources: { urn: string; id: string }[] = state.deployment.resources;
+    const servers = resources.filter(({ urn }) => urn.includes("::server-"));
+    return servers.map(({ urn, id }) => [urn, id]).sort();
+  };
 
-  const ofLab = parse(lab.read(stackFile));
   for (const key of ["secrets", "secretValuesFile", "cacheDir", "backupDir"])
     delete ofLab.config[`phoebe:${key}`];
   write(stackFile, stringify(ofLab));
@@ -128,8 +138,8 @@ test("one program creates the machines and their cluster, and deletes no node's 
 
   await step("one up, with its preview, goes from nothing to Flux", async () => {
     const output = await run(...up);
-    expect(output).toContain("Pulumi does not know the address of cloud-c1");
-    expect(output).toContain("it installs Talos and erases /dev/sda on cloud-c1");
+    expect(output).toContain("Pulumi does not know the addresses of cloud-c1");
+    expect(output).toContain("the run installs Talos and erases /dev/sda on cloud-c1");
     expect(output).not.toMatch(/\b0\.1\.0\.\d/);
     await lab.writeCredentials();
     await expectNodes("c1", "c2", "c3");
@@ -153,12 +163,13 @@ test("one program creates the machines and their cluster, and deletes no node's 
 
   /** Checks that an update fails and deletes nothing, both with and without its preview. */
   async function expectRefused(reason: RegExp, edit?: Edit): Promise<void> {
+    const before = await listServers();
     for (const flags of [[], ["--skip-preview"]]) {
       const { exitCode, all } = await spawn(project, [...up, ...flags], edit);
-      expect([exitCode === 0, all, listDeleted()]).toEqual([
+      expect([exitCode === 0, all, await listServers()]).toEqual([
         false,
         expect.stringMatching(reason),
-        [],
+        before,
       ]);
     }
   }
@@ -200,7 +211,8 @@ test("one program creates the machines and their cluster, and deletes no node's 
     await removeNode("cloud-c3");
     declare("c1", "c2", "c4");
     await run("phoebe", "up", "--yes");
-    expect(listDeleted().sort()).toEqual(["cloud-c3", "cloud-w1"]);
+    const urns = (await listServers()).map(([urn]) => urn);
+    expect(urns).toEqual(["c1", "c2", "c4"].map(urnOf));
     await expectNodes("c1", "c2", "c4");
     await run("pulumi", "preview", "--expect-no-changes");
   });
@@ -212,7 +224,7 @@ test("one program creates the machines and their cluster, and deletes no node's 
   const phoebe = (...args: string[]) => runIn(clone, "node", "cli/main.ts", ...args);
 
   const snapshot = await step("status, backup and reboot work from a fresh clone", async () => {
-    await expect.poll(() => phoebe("status"), { timeout: 60_000 }).toContain(addresses["cloud-c4"]);
+    await expect.poll(() => phoebe("status"), { timeout: 60_000 }).toContain("matches your files");
     const { boots } = await lab.machine("cloud-c4");
     await phoebe("reboot", "cloud-c4", "--yes");
     expect((await lab.machine("cloud-c4")).boots).toBe(boots + 1);
