@@ -10,7 +10,7 @@ import { docLink } from "../../lib/util/paths.ts";
 import { throwForPulumi } from "./log.ts";
 
 /** What a resource's options say, including those that it inherits from its parents. */
-export interface Protection {
+interface Protection {
   readonly isProtected: boolean;
   /** Whether the stack only reads it, as it does a StackReference, or the result of `get`. */
   readonly isExternal: boolean;
