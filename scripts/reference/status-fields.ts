@@ -33,4 +33,5 @@ export const statusFields = [
   ],
   ["`notCompared`", "With `--talosconfig`, what the status has left out. There is then no `plan`."],
   ["`snapshot`", "The newest etcd snapshot on this computer, if any."],
+  ["`snapshotElsewhere`", "A newer one that the cluster knows of: `takenBy` and `ageSeconds`."],
 ];
