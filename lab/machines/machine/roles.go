@@ -28,6 +28,7 @@ var callsByRole = map[role.Role][]string{
 	role.EtcdBackup: slices.Concat(etcdStatusCalls, []string{"EtcdSnapshot"}),
 	role.Operator: slices.Concat(readerCalls, []string{
 		"EtcdAlarmDisarm", "EtcdDefragment", "EtcdSnapshot", "ImagePull", "Pull", "Reboot",
+		"TimeCheck",
 	}),
 }
 
