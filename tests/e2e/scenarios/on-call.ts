@@ -35,7 +35,8 @@ export async function actOnCall(lab: Lab, hostname: string, project: string): Pr
     expect(await refusalOf(operator[0], reader[1])).toContain("may not evict pods");
     const { exitCode, all } = await lab.spawn("phoebe", ["reboot", hostname, ...operator]);
     expect(exitCode, all).toBe(0);
-    expect(all).not.toMatch(/forbidden|not authorized/);
+    // An API server that is starting refuses /readyz until it has read the roles.
+    expect(all).not.toMatch(/cannot \w+ resource|not authorized|skipped the check/);
     expect((await lab.machine(hostname)).bootID).not.toBe(bootID);
     await lab.expectHealthy();
   });
