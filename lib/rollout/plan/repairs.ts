@@ -38,7 +38,7 @@ import {
   withoutEarlyAdditions,
   withRunningVersions,
 } from "./interim-config.ts";
-import { hasFailedApiServer } from "./kubernetes.ts";
+import { hasFailedApiServer, hasManifestFix } from "./kubernetes.ts";
 import type { Situation, Stage } from "./task.ts";
 
 /**
@@ -73,7 +73,10 @@ function selectRepairs(situation: Situation): Stage[] {
     return [configRepair(config), imageRepair(config)];
   const reverts = planReverts(situation, config);
   if (reverts.length > 0) return reverts;
-  return needsRepair ? planRecovery(situation, config) : planFixes(situation, config);
+  if (needsRepair) return planRecovery(situation, config);
+  // A fix of the manifests shows no effect until the Kubernetes upgrade has applied it.
+  const awaitsLead = situation.kubernetesLead && hasManifestFix(node, active, situation.baseline);
+  return awaitsLead ? [] : planFixes(situation, config);
 }
 
 const configRepair = (config: string): Stage => ({ type: "config", phase: "repair", config });
