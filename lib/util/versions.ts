@@ -144,8 +144,8 @@ export function findIncompatibility(
 
 /**
  * Returns why a version cannot be changed directly to another, or undefined if it can. Within a
- * minor version, `talosctl upgrade` and `upgrade-k8s` accept either direction. Talos's installer
- * also accepts a host that runs the next minor version.
+ * minor version, either direction works. Talos's installer also accepts a host that runs the next
+ * minor version.
  *
  * @see https://github.com/siderolabs/go-kubernetes/blob/main/kubernetes/upgrade/path.go
  */

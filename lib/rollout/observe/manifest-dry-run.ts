@@ -1,4 +1,4 @@
-/** Tries the objects that a Kubernetes upgrade applies after the last node. It changes nothing. */
+/** Tries the objects that a Kubernetes upgrade applies after its lead. It changes nothing. */
 
 import { isDeepStrictEqual } from "node:util";
 import pMap from "p-map";

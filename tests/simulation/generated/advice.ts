@@ -90,8 +90,6 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
       return () => Object.assign(stack, { [remedy.key]: remedy.version });
     case "pin-version":
       return () => pinTalos(sim, remedy);
-    case "earlier-patch":
-      return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(remedy.version)}.0` });
     case "unpause":
       return !isBeyondRepair(sim, hostnames, remedies) && setPaused(false);
     case "redeclare":
@@ -198,12 +196,11 @@ function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
 }
 
 /**
- * Whether a stop shows that running the same files again is no fix: it asks for an earlier patch
- * version, or has rolled them back on a node that an unfinished restore has yet to reboot.
+ * Whether a stop shows that running the same files again is no fix: it has rolled them back on a
+ * node that an unfinished restore has yet to reboot.
  */
-const needsMoreThanRerun = ({ user }: Simulation, { remedies, stops }: RunResult): boolean =>
-  remedies.some(({ action }) => action === "earlier-patch") ||
-  (user.unfinishedWipe === "restore" && stops.some(({ code }) => code === "rollback-failed"));
+const needsMoreThanRerun = ({ user }: Simulation, { stops }: RunResult): boolean =>
+  user.unfinishedWipe === "restore" && stops.some(({ code }) => code === "rollback-failed");
 
 /** Whether the user gives up on these paused nodes, and removes one instead. */
 const isBeyondRepair = (

@@ -16,11 +16,10 @@ const c1 = "192.0.2.1";
 
 /** Mocks talosctl's output or error by command prefix. Other commands print nothing. */
 function mockTalosctl(answers: Record<string, string | Error> = {}): void {
-  vi.mocked(runProgram).mockImplementation(async (_, args, options) => {
+  vi.mocked(runProgram).mockImplementation(async (_, args) => {
     const [, output = ""] =
       Object.entries(answers).find(([prefix]) => args.join(" ").startsWith(prefix)) ?? [];
     if (output instanceof Error) throw output;
-    for (const line of output.split("\n")) options?.onLine?.(line);
     return output;
   });
 }

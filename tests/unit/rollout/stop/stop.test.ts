@@ -12,7 +12,7 @@ const kinds: readonly (readonly Remedy["action"][])[] = [
   ["run-again", "wait"],
   ["bring-back", "repair", "check-boot-order", "uncordon"],
   ["go-back"],
-  ["fix", "edit", "pin-version", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
+  ["fix", "edit", "pin-version", "set-version", "unpause", "redeclare", "up"],
   ["pause"],
   [
     "edit-on-node",
