@@ -66,6 +66,7 @@ export function assertArgsFit(settings: Settings, { nodes }: Cluster, args: Prog
  * @internal
  */
 export function assertProtected({ machines = {} }: ProgramArgs, read: ProtectionReader): void {
+  const owners = new Map<pulumi.Resource, string>();
   for (const [hostname, { resource }] of Object.entries(machines)) {
     const protection = read(resource);
     if (!protection)
@@ -73,7 +74,14 @@ export function assertProtected({ machines = {} }: ProgramArgs, read: Protection
         `phoebe cannot see whether the machine of ${hostname} is protected. Create that ` +
           "resource, and any parent of it, after await loadStack().",
       );
-    if (!protection.isProtected && !protection.isExternal) throw unprotectedError(hostname);
+    if (protection.isExternal) continue;
+    if (!protection.isProtected) throw unprotectedError(hostname);
+    if (owners.has(resource))
+      throw new UserError(
+        `machines has the same resource for ${owners.get(resource)} and ${hostname}. Pass each ` +
+          "node's own machine, so that phoebe can keep it from being deleted.",
+      );
+    owners.set(resource, hostname);
   }
 }
 
@@ -82,6 +90,8 @@ export interface ResolvedMachine {
   readonly hostname: string;
   readonly resource: pulumi.CustomResource;
   readonly urn: string;
+  /** The provider's ID. Undefined if the machine does not exist yet. */
+  readonly id: string | undefined;
   /** Undefined if the program passes none, or if Pulumi does not know it yet. */
   readonly address: string | undefined;
 }
@@ -99,12 +109,21 @@ export async function resolveArgs(
     hostname,
     resource,
     urn: await awaitOutput(resource.urn),
+    id: (await peek(resource.id)).known[0],
     address: await settle(`The address of ${hostname}`, address, nodes.element.shape.address),
   });
   return {
     machines: await Promise.all(Object.entries(args.machines ?? {}).map(resolve)),
     endpoint: await settle("The endpoint", args.endpoint, endpoint),
   };
+}
+
+/** Waits for an input. `known` has its value, or is empty if that is unknown. */
+async function peek<T>(input: pulumi.Input<T>) {
+  const known: pulumi.Unwrap<T>[] = [];
+  // `apply` skips its callback for an unknown value. `isSecret` resolves afterwards in either case.
+  const isSecret = await pulumi.isSecret(pulumi.output(input).apply((value) => known.push(value)));
+  return { known, isSecret };
 }
 
 /** Returns an input's validated value. Undefined if there is no input, or its value is unknown. */
@@ -114,13 +133,12 @@ async function settle(
   schema: typeof clusterSchema.shape.endpoint,
 ): Promise<string | undefined> {
   if (input === undefined) return undefined;
-  const known: unknown[] = [];
-  // `apply` skips its callback for an unknown value. `isSecret` resolves afterwards in either case.
-  const isSecret = await pulumi.isSecret(pulumi.output(input).apply((value) => known.push(value)));
+  const { known, isSecret } = await peek(input);
   if (isSecret)
     throw new UserError(
       `${name} is a secret Output, but plans and Pulumi's state would show it. If they may, ` +
-        "pass it through pulumi.unsecret(). Otherwise, set it in the stack file as a secure value.",
+        "pass it through pulumi.unsecret(). Otherwise, set it in the stack file as a secure " +
+        "value, and do not pass it.",
     );
   if (known.length === 0) return undefined;
   const { data, error } = schema.safeParse(known[0]);

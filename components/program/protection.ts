@@ -18,6 +18,35 @@ interface Protection {
   readonly hasAliases: boolean;
 }
 
+/** A type and a name that a resource has, or has had. */
+interface Identity {
+  readonly type: string;
+  readonly name: string;
+}
+
+/**
+ * Lists a resource's identity, followed by those of its aliases. As in Pulumi, a child whose name
+ * begins with its parent's name follows the parent's aliases. An alias that is an Output is skipped.
+ */
+function listIdentities(
+  own: Identity,
+  aliases: pulumi.ResourceOptions["aliases"] = [],
+  [parent, ...formerParents]: readonly Identity[] = [],
+): Identity[] {
+  const aliased = aliases.flatMap((alias): Identity[] => {
+    const [, , types, ...rest] = typeof alias === "string" ? alias.split("::") : [];
+    if (types) return [{ type: types.replace(/^.*\$/, ""), name: rest.join("::") }];
+    if (pulumi.Output.isInstance(alias)) return [];
+    const { type = own.type, name = own.name } = alias as pulumi.Alias;
+    return typeof type === "string" && typeof name === "string" ? [{ type, name }] : [];
+  });
+  return [own, ...aliased].flatMap(({ type, name }) => {
+    const suffix = parent && name.startsWith(parent.name) && name.slice(parent.name.length);
+    const inherited = typeof suffix === "string" ? formerParents.map((it) => it.name + suffix) : [];
+    return [name, ...inherited].map((each) => ({ type, name: each }));
+  });
+}
+
 /** Returns a resource's protection. Undefined if it was created before the watch began. */
 export type ProtectionReader = (resource: pulumi.Resource) => Protection | undefined;
 
@@ -37,7 +66,7 @@ export const unprotectedError = (hostname: string) =>
  *   `TalosCluster`. So the constructor of such a resource throws.
  */
 export function watchProtection(kept: readonly RecordedMachine[]): ProtectionReader {
-  const seen = new WeakMap<pulumi.Resource, Protection>();
+  const seen = new WeakMap<pulumi.Resource, Protection & { identities: Identity[] }>();
   pulumi.runtime.registerStackTransformation(({ resource, type, name, opts }) => {
     const parent = opts.parent && seen.get(opts.parent);
     const protection = {
@@ -45,10 +74,13 @@ export function watchProtection(kept: readonly RecordedMachine[]): ProtectionRea
       isExternal: opts.id !== undefined,
       hasAliases: Boolean(opts.aliases?.length || parent?.hasAliases),
     };
-    seen.set(resource, protection);
+    const identities = listIdentities({ type, name }, opts.aliases, parent?.identities);
+    seen.set(resource, { ...protection, identities });
     // In a URN, the types of the parents precede the resource's own, each followed by `$`.
     const isThis = ({ urn }: RecordedMachine) =>
-      ["::", "$"].some((separator) => urn.endsWith(`${separator}${type}::${name}`));
+      identities.some((each) =>
+        ["::", "$"].some((separator) => urn.endsWith(`${separator}${each.type}::${each.name}`)),
+      );
     const machine = protection.isProtected ? undefined : kept.find(isThis);
     return machine && throwForPulumi(unprotectedError(machine.hostname));
   });

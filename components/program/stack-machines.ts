@@ -1,6 +1,7 @@
 /** What a run knows and records about the machines of its program. */
 
 import * as pulumi from "@pulumi/pulumi";
+import { parseCluster } from "../../lib/config/cluster.ts";
 import {
   fromProgram,
   type KnownMachine,
@@ -12,6 +13,7 @@ import {
   type ProgramValues,
   usesProgram,
   valuesIn,
+  withProgramValues,
 } from "../../lib/config/from-program.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
 import { recordIn } from "../../lib/config/pulumi-state.ts";
@@ -23,9 +25,15 @@ import {
   listExposed,
 } from "../../lib/operations/machine-release.ts";
 import { connectToObserve } from "../../lib/operations/plan-stack.ts";
+import { ConfigError } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { abbreviate } from "../../lib/util/strings.ts";
-import { assertProtected, type ProgramArgs, resolveArgs } from "../machines.ts";
+import {
+  assertProtected,
+  type ProgramArgs,
+  type ResolvedMachine,
+  resolveArgs,
+} from "../machines.ts";
 import { RunRecord } from "../run-record.ts";
 import { awaitOutput } from "./await-output.ts";
 import { log } from "./log.ts";
@@ -54,7 +62,20 @@ export async function readLastMachines(settings: Settings): Promise<LastMachines
   const known = listKnownMachines(state);
   const machines = known.filter(({ custody }) => custody !== "unprotected");
   const endpoint = recordIn(state, machinesRecord)?.endpoint;
-  return { known, values: valuesIn({ machines, endpoint }) };
+  const values = valuesIn({ machines, endpoint });
+  // Outdated values must not stop the run in which the program passes better ones.
+  return { known, values: findConflict(settings, values) ? { addresses: new Map() } : values };
+}
+
+/** Returns the error if the program's values conflict with each other, or with the stack file. */
+function findConflict(settings: Settings, values: ProgramValues): ConfigError | undefined {
+  try {
+    parseCluster(withProgramValues(settings, values));
+    return undefined;
+  } catch (error) {
+    if (error instanceof ConfigError) return error;
+    throw error;
+  }
 }
 
 /** Keeps the machines of running nodes from being deleted, and records what the program passes. */
@@ -62,6 +83,8 @@ export class StackMachines {
   readonly #settings: Settings;
   readonly #stack: OpenedStack;
   readonly #last: LastMachines;
+  /** The protected machines of declared nodes. */
+  readonly #kept: readonly KnownMachine[];
   readonly #protectionOf: ProtectionReader;
 
   private constructor(settings: Settings, stack: OpenedStack, last: LastMachines) {
@@ -70,7 +93,8 @@ export class StackMachines {
     this.#last = last;
     const isKept = ({ hostname, custody }: KnownMachine) =>
       custody === "protected" && stack.nodes.some((node) => node.hostname === hostname);
-    this.#protectionOf = watchProtection(last.known.filter(isKept));
+    this.#kept = last.known.filter(isKept);
+    this.#protectionOf = watchProtection(this.#kept);
   }
 
   /**
@@ -104,11 +128,7 @@ export class StackMachines {
     const { machines, endpoint } = await resolveArgs(args);
     this.#assertSameAsFile(machines, endpoint);
     const lastOf = (hostname: string) => this.#last.known.find((it) => it.hostname === hostname);
-    const others = machines.filter(
-      ({ hostname, urn, resource }) =>
-        lastOf(hostname)?.urn !== urn &&
-        !(lastOf(hostname) && this.#protectionOf(resource)?.hasAliases),
-    );
+    const others = machines.filter((machine) => !this.#isSame(machine, lastOf(machine.hostname)));
     const superseded = others
       .flatMap(({ hostname }) => lastOf(hostname) ?? [])
       .filter(({ custody }) => custody === "protected")
@@ -118,24 +138,37 @@ export class StackMachines {
     // In a preview, even an update in place can make a resource's outputs unknown.
     const assumed = pulumi.runtime.isDryRun() ? this.#last.values : undefined;
     const awaited = listAwaitedNodes(this.#settings);
+    const passed = machines.map((machine) => {
+      const { hostname, urn } = machine;
+      const last = others.includes(machine) ? undefined : assumed?.addresses.get(hostname);
+      const address = machine.address ?? last;
+      return { hostname, urn, ...(address && awaited.includes(hostname) && { address }) };
+    });
+    // A node still runs on a machine that the program has stopped passing.
+    const omitted = this.#kept
+      .filter(({ hostname }) => !passed.some((machine) => machine.hostname === hostname))
+      .map(({ hostname, urn }) => ({ hostname, urn }));
     const record: MachinesRecord = {
-      machines: machines.map((machine) => {
-        const { hostname, urn } = machine;
-        const last = others.includes(machine) ? undefined : assumed?.addresses.get(hostname);
-        const address = machine.address ?? last;
-        return { hostname, urn, ...(address && awaited.includes(hostname) && { address }) };
-      }),
+      machines: [...passed, ...omitted],
       endpoint:
         this.#settings.endpoint === fromProgram ? (endpoint ?? assumed?.endpoint) : undefined,
     };
     const values = valuesIn(record);
     reportMissing(listMissingValues(this.#settings, values));
+    const conflict = findConflict(this.#settings, values);
+    if (conflict) throw new ConfigError("the values that the program passes", conflict.problems);
 
-    if (machines.length > 0 || record.endpoint) {
+    if (record.machines.length > 0 || record.endpoint) {
       // It is no child of the cluster, because a restore needs it after `phoebe reset` too.
       await awaitOutput(new RunRecord("machines", machinesRecord, record, {}).urn);
     }
     return values;
+  }
+
+  /** An alias alone shows no rename: it may be an old one, or one that the provider's SDK adds. */
+  #isSame({ urn, id, resource }: ResolvedMachine, last: KnownMachine | undefined): boolean {
+    if (last?.urn === urn) return true;
+    return id !== undefined && id === last?.id && Boolean(this.#protectionOf(resource)?.hasAliases);
   }
 
   /** One program can serve stacks with and without `from-program`, but must not contradict them. */
@@ -163,7 +196,12 @@ export class StackMachines {
 /** Refuses to expose the machine of a node. A preview that cannot read the cluster only warns. */
 async function assertReleased(stack: OpenedStack, exposed: readonly ExposedMachine[]) {
   if (exposed.length === 0) return;
-  const needed = await findNeeded(connectToObserve(stack), exposed);
+  // The record leaves out an address that the stack file has.
+  const located = exposed.map((machine) => ({
+    address: stack.nodes.find(({ hostname }) => hostname === machine.hostname)?.address,
+    ...machine,
+  }));
+  const needed = await findNeeded(connectToObserve(stack), located);
   if (needed.length === 0) return;
   const text = needed.map((machine) => describeNeeded(machine, pulumi.getStack())).join("\n");
   const isCertain = needed.some(({ membership }) => membership === "member");

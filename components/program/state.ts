@@ -8,7 +8,7 @@ import { projectRoot } from "../../lib/util/paths.ts";
 import { oncePerRun } from "./once-per-run.ts";
 
 /** Reads the state of a stack of this project. Returns the error if that fails. */
-function readStackState(stack: string): Promise<PulumiState | UserError> {
+export function readStackState(stack: string): Promise<PulumiState | UserError> {
   const organization = pulumi.getOrganization();
   // A self-managed backend has no organizations, and older ones accept no qualified name.
   const prefix = organization === "organization" ? "" : `${organization}/${pulumi.getProject()}/`;

@@ -3,6 +3,7 @@
 import { hostOf } from "../util/address.ts";
 import type { Problem } from "../util/config-error.ts";
 import { ConfigError, parseWith } from "../util/config-error.ts";
+import { isMapping } from "../util/values.ts";
 import { findIncompatibility, findSupportWarning, minorOf } from "../util/versions.ts";
 import { withProgramValues } from "./from-program.ts";
 import { findNodeVersionProblem } from "./node-versions.ts";
@@ -117,6 +118,19 @@ export function clusterWarnings(cluster: Cluster): Problem[] {
   return warnings;
 }
 
+/** Refuses keys that are in `secrets` in any other form, because later errors quote that setting. */
+function assertBundleInPlace(secrets: unknown): void {
+  const isMisplaced = isMapping(secrets)
+    ? "bundle" in secrets && (Object.keys(secrets).length > 1 || typeof secrets.bundle !== "string")
+    : typeof secrets === "string" && secrets.trim().includes("\n");
+  if (!isMisplaced) return;
+  const detail =
+    "expected only bundle, with the text of a secrets file. Make sure that you have that file, " +
+    "delete this setting, and run: pulumi config set --secret --path phoebe:secrets.bundle < " +
+    "<secrets file>";
+  throw new ConfigError("configuration", [{ path: "secrets", detail }]);
+}
+
 /**
  * Validates the settings of a stack and applies the defaults.
  *
@@ -125,6 +139,7 @@ export function clusterWarnings(cluster: Cluster): Problem[] {
  * @throws {ConfigError} Lists every invalid value, or else every conflict between values.
  */
 export function parseCluster(values: Record<string, unknown>): Cluster {
+  assertBundleInPlace(values.secrets);
   const settings = parseWith(clusterSchema, withProgramValues(values), "configuration");
   const hasWorkers = settings.nodes.some(({ role }) => role === "worker");
   const cluster = {

@@ -91,6 +91,8 @@ export const valuesIn = ({ machines, endpoint }: MachinesRecord): ProgramValues 
 export interface KnownMachine extends RecordedMachine {
   /** `external` is a resource that the stack only reads, and so cannot delete. */
   readonly custody: "protected" | "unprotected" | "external";
+  /** The provider's ID, which a resource keeps when it is renamed. */
+  readonly id?: string;
 }
 
 /**
@@ -103,6 +105,6 @@ export function listKnownMachines(state: PulumiState): KnownMachine[] {
     const resource = state.resources.find((each) => each.urn === machine.urn && !each.delete);
     if (!resource) return [];
     const custody = resource.protect ? "protected" : "unprotected";
-    return { ...machine, custody: resource.external ? "external" : custody };
+    return { ...machine, id: resource.id, custody: resource.external ? "external" : custody };
   });
 }

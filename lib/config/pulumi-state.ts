@@ -6,6 +6,7 @@ import { fromStored, type StoredFormat } from "../util/stored.ts";
 interface StateResource {
   readonly urn: string;
   readonly type: string;
+  readonly id?: string;
   readonly inputs?: object;
   readonly outputs?: Readonly<Record<string, unknown>>;
   readonly protect?: boolean;

@@ -94,6 +94,11 @@ export function describeNeeded(machine: NeededMachine, stack: string): string {
       "If you have renamed that resource, give it an alias. Otherwise, undo the edit.",
     ],
   }[because];
+  if (membership === "unknown")
+    lines.push(
+      "If the machine is lost, or has never joined a cluster, delete it with your provider's own",
+      `tools, and run: pulumi refresh --stack ${shellWord(stack)} --target ${shellWord(urn)}`,
+    );
   return [...lines, `To remove or replace a machine, see ${guide()}.`].join("\n");
 }
 

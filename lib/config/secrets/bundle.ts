@@ -150,7 +150,15 @@ export function assertSecretsUnshared(
   }
 }
 
-const isInConfig = (source: SecretsSource) => typeof source === "object" && "bundle" in source;
+/** Whether the keys are a value in the stack's config. */
+export const isInConfig = (source: SecretsSource) =>
+  typeof source === "object" && "bundle" in source;
+
+/** Lists the stacks whose files have their keys as such a value. */
+export const listStacksWithBundle = (root: string): string[] =>
+  [...stackFiles(root)]
+    .filter(([, file]) => valueAt(readSource(root, file), "bundle") !== undefined)
+    .map(([name]) => name);
 
 /**
  * Checks that a bundle in the stack's config is not there in plain text.

@@ -182,7 +182,7 @@ describe("while its node is in the cluster, a machine", () => {
   });
 
   test("can only be renamed with an alias", async () => {
-    record("c1", { protect: true });
+    record("c1", { protect: true, id: "first" });
     const rename = (aliases: pulumi.Alias[]) =>
       pass(() => ({ resource: new Server({ protect: true, aliases }, "first"), address }));
     await expect(rename([])).rejects.toThrow("no longer passes its machine");
