@@ -32,12 +32,12 @@ import {
   type Following,
   finishedOf,
   finishedRecord,
-  isOfPausedRelease,
+  isOnlyOfPausedReleases,
   listUntried,
   readHistory,
   recordRun,
 } from "./follows.ts";
-import { type InputFiles, listInputFiles, pausedFileTest } from "./inputs.ts";
+import { type InputFiles, lackingFileTest, listInputFiles, pausedFileTest } from "./inputs.ts";
 import { refuseUntried } from "./refuse-untried.ts";
 import { emptyState, readState, type StackState } from "./state.ts";
 
@@ -94,7 +94,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
       return { findings: applyOverrides(findings, allowed), records: { applied }, isRevert };
 
     const own = state.read(finishedRecord);
-    const brought = inputs.all.filter((file) => !isOfPausedRelease(planned.stack, file));
+    const brought = inputs.all.filter((file) => !isOnlyOfPausedReleases(planned.stack, file));
     const files = digestFiles(projectRoot, brought);
     const next = finishedOf(planned.stack, files, own, pausedFileTest(projectRoot, cluster));
     const changesManifest = Object.keys({ ...own?.files, ...next.files }).some(
@@ -106,8 +106,9 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
       mayStop: Boolean(options.keepsToWindows) && !isRevert,
       now: systemClock.now(),
     });
+    const follower = { name, own, files, stored, isLacking: lackingFileTest(projectRoot, cluster) };
     const ofLeader = leader
-      ? checkLeader(planned, inputs, { name, leader, own, files, stored }, await leaderState)
+      ? checkLeader(planned, inputs, { ...follower, leader }, await leaderState)
       : [];
     return {
       findings: applyOverrides([...findings, ...ofLeader], allowed),
@@ -174,7 +175,7 @@ function readLeader(name: string, withReleases: boolean) {
   };
 }
 
-interface Follower extends Pick<Following, "own" | "files"> {
+interface Follower extends Pick<Following, "own" | "files" | "isLacking"> {
   readonly name: string;
   readonly leader: { readonly stack: string; readonly seconds: number };
   readonly stored: Applied | undefined;
@@ -183,7 +184,7 @@ interface Follower extends Pick<Following, "own" | "files"> {
 function checkLeader(
   { plan, declared, observed }: PlannedStack,
   inputs: InputFiles,
-  { name, leader: { stack, seconds }, own, files, stored }: Follower,
+  { name, leader: { stack, seconds }, own, files, stored, isLacking }: Follower,
   state: StackState | UserError,
 ): Finding[] {
   const leader = attempt(() => readLeader(stack, plan.shown.releases.length > 0));
@@ -196,6 +197,7 @@ function checkLeader(
     plan,
     files,
     isManifest: manifestTest(inputs),
+    isLacking,
     installs: declared.nodes
       .filter((node) => installed.some(({ hostname }) => hostname === node.hostname))
       .map(({ talosVersion }) => talosVersion)

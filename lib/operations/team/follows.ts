@@ -19,6 +19,7 @@ import { appliedRecord } from "./applied.ts";
 import {
   type Doubt,
   type Entry,
+  type FileItem,
   type History,
   isSameState,
   listDoubts,
@@ -121,6 +122,11 @@ export function finishedOf(
 /** Whether a file has the chart or the values of a release that runs leave as it is. */
 export const isOfPausedRelease = ({ releases }: Pick<Stack, "releases">, file: string) =>
   releases.some(({ paused, files }) => paused && files?.includes(file));
+
+/** Whether a file reaches no release but paused ones. Releases can share their `valuesFiles`. */
+export const isOnlyOfPausedReleases = (stack: Pick<Stack, "releases">, file: string) =>
+  isOfPausedRelease(stack, file) &&
+  stack.releases.every(({ paused, files }) => paused || !files?.includes(file));
 
 /** Returns `before` for a run with these files. Only the last change can be reverted. */
 function revertsAfter(previous: Finished, files: Digests): Digests {
@@ -240,6 +246,8 @@ export interface Following {
   readonly files: Digests;
   /** Those of the stack's files, present or deleted, whose changes the plan does not list. */
   readonly isManifest: (file: string) => boolean;
+  /** Whether a file does not exist in this checkout, and the stack would use it if it did. */
+  readonly isLacking: (file: string) => boolean;
   /** The Talos versions of the machines to install, unless a running node has that version. */
   readonly installs: readonly string[];
   /** The Kubernetes version, if the run creates the cluster. */
@@ -261,10 +269,8 @@ const isChange = ({ type }: Action) =>
 /** Lists the shared files and the versions that a run would bring before its leader has passed them. */
 export function listUntried(following: Following): Doubt[] {
   const { plan, files, own, leader, isManifest, soak } = following;
-  const sharedFiles = listChanged(own?.files ?? {}, files)
-    .filter((file) => leader.files[file] === files[file])
-    .map((file) => ({ file, digest: files[file] ?? "" }))
-    .filter(({ file, digest }) => own?.before[file] !== digest);
+  const shared = listShared(following);
+  const sharedFiles = shared.filter(({ file }) => own?.files[file] !== files[file]);
 
   // A repair may take a new file or version to an unhealthy node, but not to any other.
   const { work, shown } = plan;
@@ -276,7 +282,19 @@ export function listUntried(following: Following): Doubt[] {
   const brought = sharedFiles.filter(({ file }) => changesCluster || isManifest(file));
   // A stack may take its versions later than its files, so each version counts by itself.
   const groups = [brought, ...(changesCluster ? listNewVersions(following) : []).map((it) => [it])];
-  return groups.flatMap((items) => listDoubts(leader.history, items, soak));
+  return groups.flatMap((items) => listDoubts(leader.history, items, soak, shared));
+}
+
+/** Lists the files that both stacks use or lack in this checkout, except those that a run reverts. */
+function listShared({ files, own, leader, isLacking }: Following): FileItem[] {
+  const known = new Set(leader.history.flatMap((entry) => Object.keys(entry.files ?? {})));
+  const isReverted = ({ file, digest }: FileItem) =>
+    own?.files[file] !== files[file] && own?.before[file] === digest;
+  const used = Object.keys({ ...own?.files, ...files });
+  return [...new Set([...used, ...[...known].filter(isLacking)])]
+    .filter((file) => leader.files[file] === files[file])
+    .map((file) => ({ file, digest: files[file] ?? "" }))
+    .filter((item) => !isReverted(item));
 }
 
 function listNewVersions({ plan, installs, createsWith, leader }: Following) {

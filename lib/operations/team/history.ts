@@ -61,10 +61,13 @@ export const packedHistory = z.string().refine((packed) => unpackHistory(packed)
 export const isSameState = (a: Entry, b: Entry | undefined) =>
   isDeepStrictEqual([a.files, a.versions], [b?.files, b?.versions]);
 
-/** A file's content, where "" is a deleted file, or a version. */
-export type Item =
-  | { readonly file: string; readonly digest: string }
-  | { readonly name: string; readonly version: string };
+/** A file's content, where "" is a deleted file. */
+export interface FileItem {
+  readonly file: string;
+  readonly digest: string;
+}
+/** A file's content, or a version. */
+export type Item = FileItem | { readonly name: string; readonly version: string };
 
 /** Why a stack's history does not vouch for an item. */
 export type Doubt = { readonly item: Item } & (
@@ -76,6 +79,8 @@ export type Doubt = { readonly item: Item } & (
         | "gone back"
         | Exclude<Entry["outcome"], "passed">;
     }
+  /** The stack has passed the item only while `files` had other contents. */
+  | { readonly reason: "other files"; readonly files: readonly string[] }
   /** `isCurrent` if the stack still runs the item, so that waiting helps. */
   | { readonly reason: "too briefly"; readonly seconds: number; readonly isCurrent: boolean }
 );
@@ -89,18 +94,42 @@ export interface Soak {
 /**
  * Returns no doubts if one run has passed with all of these items, the stack has since neither
  * failed with one of them nor gone back from one, and it has run them for long enough.
+ *
+ * @param shared - All shared files of the checkout. An item may work only with one content of
+ *   another file, so the run that has passed must have had those too.
  */
-export function listDoubts(history: History, items: readonly Item[], soak: Soak): Doubt[] {
+export function listDoubts(
+  history: History,
+  items: readonly Item[],
+  soak: Soak,
+  shared: readonly FileItem[] = [],
+): Doubt[] {
   if (items.length === 0) return [];
-  const first = findStandingPass(history, items);
-  if (first < 0) {
-    const own = items.filter((item) => findStandingPass(history, [item]) < 0);
+  const passes = listStandingPasses(history, items);
+  const lastPass = passes.at(-1);
+  if (lastPass === undefined) {
+    const own = items.filter((item) => listStandingPasses(history, [item]).length === 0);
     return own.length > 0
       ? own.map((item) => ({ item, reason: explain(history, item) }))
       : items.map((item) => ({ item, reason: "not together" }));
   }
 
   const hasAll = (entry: Entry | undefined) => items.every((item) => has(entry, item));
+  const differingAt = (index: number) => listDiffering(history, index, items, shared);
+  const whole = passes.find((index) => differingAt(index).length === 0);
+  if (whole === undefined) {
+    const same = history.findLast((it) => hasAll(it) && shared.every((file) => has(it, file)));
+    const reason = same?.outcome ?? "passed";
+    return items.map((item) =>
+      reason === "passed"
+        ? { item, reason: "other files", files: differingAt(lastPass) }
+        : { item, reason },
+    );
+  }
+
+  // A deleted file was also absent before it was added, and that time does not count.
+  const lastWithout = history.slice(0, whole).findLastIndex((it) => hasPassed(it) && !hasAll(it));
+  const first = passes.find((index) => index > lastWithout) ?? whole;
   const timeOf = (index: number) => history[index]?.time ?? soak.now;
   const seconds = history.reduce(
     (sum, entry, index) =>
@@ -120,15 +149,41 @@ function has(entry: Entry | undefined, item: Item): boolean {
   return entry?.files !== undefined && (entry.files[item.file] ?? "") === item.digest;
 }
 
-/** Returns the index of the first pass with all items that nothing has called into question, or -1. */
-function findStandingPass(history: History, items: readonly Item[]): number {
+/** Lists the indexes of the passes with all items that nothing has called into question. */
+function listStandingPasses(history: History, items: readonly Item[]): number[] {
   const lastFailure = Math.max(...items.map((item) => findLastFailure(history, item)));
-  return history.findIndex(
-    (entry, index) =>
-      index > lastFailure &&
-      hasPassed(entry) &&
-      items.every((item) => has(entry, item) && !hasGoneBack(history, index, item)),
-  );
+  const stands = (entry: Entry, index: number) =>
+    index > lastFailure &&
+    hasPassed(entry) &&
+    items.every((item) => has(entry, item) && !hasGoneBack(history, index, item));
+  return history.flatMap((entry, index) => (stands(entry, index) ? index : []));
+}
+
+/**
+ * Lists the shared files that had other contents in one pass. A content that has never passed does
+ * not count: it is a hotfix, which must not hold back everything else. A stack may take a version
+ * later than its files, so for a version only the contents that the pass had left behind count.
+ */
+function listDiffering(
+  history: History,
+  index: number,
+  items: readonly Item[],
+  shared: readonly FileItem[],
+): string[] {
+  const pass = history[index];
+  const [upToPass, later] = [history.slice(0, index + 1), history.slice(index + 1)];
+  const isVersion = items.some((item) => "version" in item);
+  const counts = (item: FileItem) => {
+    const wasEarlier = upToPass.some(
+      (entry) =>
+        hasPassed(entry) && (has(entry, item) || entry.replaced?.[item.file] === item.digest),
+    );
+    const isLater = later.some((entry) => hasPassed(entry) && has(entry, item));
+    return isVersion ? wasEarlier && !isLater : wasEarlier || isLater;
+  };
+  return shared
+    .filter((item) => pass?.files && !has(pass, item) && counts(item))
+    .map(({ file }) => file);
 }
 
 /**
@@ -160,7 +215,10 @@ function hasGoneBack(history: History, index: number, item: Item): boolean {
   );
 }
 
-function explain(history: History, item: Item): Exclude<Doubt["reason"], "too briefly"> {
+function explain(
+  history: History,
+  item: Item,
+): Exclude<Doubt["reason"], "too briefly" | "other files"> {
   const lastPass = history.findLastIndex((entry) => hasPassed(entry) && has(entry, item));
   const lastFailure = findLastFailure(history, item);
   const outcome = lastFailure > lastPass ? history[lastFailure]?.outcome : undefined;

@@ -62,6 +62,16 @@ export function listInputFiles(root: string, cluster: Cluster): InputFiles {
   };
 }
 
+/** Returns a test of whether a file does not exist, and would be among a stack's patches or apps. */
+export function lackingFileTest(root: string, cluster: Cluster): (file: string) => boolean {
+  const layers = [...new Set(cluster.nodes.flatMap(patchFoldersOf))];
+  const folders = [
+    ...patchDirectoriesOf(cluster).flatMap((folder) => layers.map((layer) => join(folder, layer))),
+    ...[cluster.apps].flat(),
+  ];
+  return (file) => folders.some((folder) => isInside(folder, file)) && !exists(join(root, file));
+}
+
 /** Returns a test of whether only paused nodes get a file. A patch may have been deleted. */
 export function pausedFileTest(root: string, cluster: Cluster): (file: string) => boolean {
   const nodes = cluster.nodes.filter(({ paused }) => !paused);

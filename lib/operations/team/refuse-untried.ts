@@ -63,6 +63,8 @@ function describe(doubt: Doubt, names: string, soak: Soak): string {
       return `has not applied ${names}`;
     case "not together":
       return `has not applied ${names} together`;
+    case "other files":
+      return `has not applied ${names} with ${abbreviate(doubt.files)} as in this checkout`;
     case "failed":
       return `has failed with ${names}`;
     case "stopped":
@@ -93,6 +95,10 @@ function firstStep(doubts: readonly Doubt[], { leader, soak }: Circumstances): R
     return repair(`Fix or revert that change, and apply the result to the stack ${leader} first.`);
   if (hasReason("stopped", "unfinished"))
     return repair(`Let the run of ${leader} finish. If it has failed, fix or revert that change.`);
+  if (hasReason("other files"))
+    return repair(
+      `Use a commit that the stack ${leader} has passed, or apply this one to it first.`,
+    );
   const brief = doubts.filter((doubt) => doubt.reason === "too briefly");
   if (brief.length < doubts.length)
     return repair(

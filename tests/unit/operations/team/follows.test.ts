@@ -107,6 +107,7 @@ function untriedWith(changes: Partial<Following>): string[] {
     plan: planOf(edit),
     files: green.files,
     isManifest: () => false,
+    isLacking: () => false,
     installs: [],
     own: green,
     ...leaderWith(green.files, green),
