@@ -25,7 +25,9 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
 
   return async (planned) => {
     const keepsToWindows = isJob() && planned.stack.maintenance !== undefined;
-    const { findings, records, isRevert } = await check(planned, { keepsToWindows });
+    const { findings, records, isRevert, revertedObjects } = await check(planned, {
+      keepsToWindows,
+    });
     const judged = findings.map(softenInPreview);
     for (const each of withSeverity("warning", judged)) log("warn", formatFinding(each));
     const { plan } = planned;
@@ -35,7 +37,8 @@ export function startTeamChecks(cluster: Cluster): TeamCheck {
     const prevented = { ...plan.prevented, refusals };
     // A revert does not wait for a maintenance window.
     const stack = isRevert ? { ...planned.stack, maintenance: undefined } : planned.stack;
-    return { ...planned, stack, plan: { ...plan, prevented }, records };
+    const closedWindow = planned.closedWindow && { ...planned.closedWindow, revertedObjects };
+    return { ...planned, stack, closedWindow, plan: { ...plan, prevented }, records };
   };
 }
 

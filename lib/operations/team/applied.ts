@@ -77,6 +77,8 @@ const appliedSchema = z.object({
   last: authorSchema.extend({ ancestors: z.string() }).optional(),
   /** For `phoebe:follows`: the runs that have begun since the last successful one, and that one. */
   attempts: packedHistory.optional(),
+  /** The workloads whose restart the last run has left for a maintenance window. */
+  waiting: z.array(z.string()).optional(),
 });
 /** What runs have begun to apply. */
 export type Applied = z.infer<typeof appliedSchema>;
@@ -358,13 +360,12 @@ export class Checkout {
     const areReverts = (some: readonly Edit[]) =>
       some.length > 0 && some.every(({ isRevert }) => isRevert);
     const isReverting = (action: Action) => {
-      if (action.type === "upgrade")
-        return (
-          action.from === action.to &&
-          areReverts(edits.filter(({ file }) => schematics.includes(file)))
-        );
-      const changes =
-        action.type === "config" ? action.changes.filter(({ effect }) => effect === "now") : [];
+      const ofSchematics = edits.filter(({ file }) => schematics.includes(file));
+      if (action.type === "upgrade" && (action.from !== action.to || !areReverts(ofSchematics)))
+        return false;
+      const changes = ("changes" in action ? (action.changes ?? []) : []).filter(
+        ({ effect }) => effect === "now" || effect === "after-nodes",
+      );
       return pathsIn(changes).every((path) => areReverts(edits.filter(this.#editTest(path))));
     };
     return edits.some(({ isRevert }) => isRevert) && actions.every(isReverting);
@@ -478,6 +479,25 @@ export function openCheckout(
   if (!stored || checkout.canRead(stored)) return { checkout, previous: stored };
   const withEtcdKey = new Checkout(root, inputs, keys.etcd);
   return withEtcdKey.canRead(stored) ? { checkout: withEtcdKey, previous: stored } : { checkout };
+}
+
+/**
+ * Selects the workloads whose restart only takes back the last change of the manifests. A workload
+ * that was already waiting has an earlier edit, which is no revert.
+ *
+ * @param record - The record of the run that would restart them.
+ */
+export function selectReverted(
+  restarted: readonly string[],
+  record: Applied,
+  previous: Applied | undefined,
+  isManifest: (file: string) => boolean,
+): string[] {
+  const all = editsIn(record);
+  const last = lastRunOf(all);
+  const edits = all.filter(({ run, file }) => run === last && isManifest(file));
+  if (edits.length === 0 || !edits.every(({ isRevert }) => isRevert)) return [];
+  return restarted.filter((name) => !previous?.waiting?.includes(name));
 }
 
 const lastRunOf = (edits: readonly Edit[]) =>

@@ -25,6 +25,7 @@ import {
   listChangedPaths,
   nothingApplied,
   openCheckout,
+  selectReverted,
 } from "./applied.ts";
 import {
   digestFiles,
@@ -53,6 +54,8 @@ export interface TeamVerdict {
   };
   /** Whether the run only takes back the last change. */
   readonly isRevert: boolean;
+  /** The workloads that such a run restarts even while no maintenance window is open. */
+  readonly revertedObjects?: readonly string[];
 }
 
 interface RunOptions {
@@ -86,12 +89,12 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
     const state = await ownState;
     if (state instanceof UserError) throw state;
     const stored = state.read(appliedRecord);
-    const { findings, applied, isRevert } = hasCommit
-      ? checkCheckout(planned, inputs, stackFiles, stored)
+    const { findings, applied, ...revert } = hasCommit
+      ? withWaiting(checkCheckout(planned, inputs, stackFiles, stored), planned, options)
       : { findings: [], applied: undefined, isRevert: false };
     const allowed = { allow: allowedNamesOf(planned), allowedForRun: planned.allowedForRun };
     if (!leader && !isFollowed)
-      return { findings: applyOverrides(findings, allowed), records: { applied }, isRevert };
+      return { findings: applyOverrides(findings, allowed), records: { applied }, ...revert };
 
     const own = state.read(finishedRecord);
     const brought = inputs.all.filter((file) => !isOnlyOfPausedReleases(planned.stack, file));
@@ -103,7 +106,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
     const { finished, lastFinished, attempts } = recordRun(state, next, {
       ownFiles: digestFiles(projectRoot, stackFiles),
       hasWork: hasWork(planned.plan) || changesManifest,
-      mayStop: Boolean(options.keepsToWindows) && !isRevert,
+      mayStop: Boolean(options.keepsToWindows) && !revert.isRevert,
       now: systemClock.now(),
     });
     const follower = { name, own, files, stored, isLacking: lackingFileTest(projectRoot, cluster) };
@@ -117,7 +120,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
         finished,
         lastFinished,
       },
-      isRevert,
+      ...revert,
     };
   };
 }
@@ -142,12 +145,27 @@ const hasWork = ({ work, shown }: Plan) =>
   work.kubernetesUpgrade !== undefined ||
   shown.releases.some(({ effect }) => effect !== "next-install");
 
+type CheckoutVerdict = Omit<TeamVerdict, "records"> & { readonly applied?: Applied };
+
+/** Adds the workloads that a run leaves for a window to its record. */
+function withWaiting(
+  verdict: CheckoutVerdict,
+  { closedWindow }: PlannedStack,
+  { keepsToWindows }: RunOptions,
+): CheckoutVerdict {
+  if (!verdict.applied) return verdict;
+  const { waiting: _, ...applied } = verdict.applied;
+  const restarted = (keepsToWindows && closedWindow?.restartedObjects) || [];
+  const waiting = restarted.filter((name) => !verdict.revertedObjects?.includes(name));
+  return { ...verdict, applied: waiting.length > 0 ? { ...applied, waiting } : applied };
+}
+
 function checkCheckout(
-  { plan, stack }: PlannedStack,
+  { plan, stack, closedWindow }: PlannedStack,
   inputs: InputFiles,
   stackFiles: readonly string[],
   stored: Applied | undefined,
-): { findings: Finding[]; applied?: Applied; isRevert: boolean } {
+): CheckoutVerdict {
   // A run without work starts no record, so that it shows no change.
   if (!stored && !hasWork(plan)) return { findings: [], isRevert: false };
 
@@ -159,10 +177,13 @@ function checkCheckout(
   if (!hasWork(plan) && !changed.some(manifestTest(inputs)))
     return { findings: [], applied: previous, isRevert: false };
   const { actions, kubernetesUpgrade } = plan.work;
+  const isRevert = !kubernetesUpgrade && checkout.onlyReverts(record, actions, inputs.schematics);
+  const restarted = (isRevert && closedWindow?.restartedObjects) || [];
   return {
     findings: checkout.findUndone(previous, listChangedPaths(actions)),
     applied: record,
-    isRevert: !kubernetesUpgrade && checkout.onlyReverts(record, actions, inputs.schematics),
+    isRevert,
+    revertedObjects: selectReverted(restarted, record, previous, manifestTest(inputs)),
   };
 }
 

@@ -64,7 +64,9 @@ export interface ClosedWindow {
   readonly restartedObjects?: readonly string[];
   /** The releases that go back to what ran before their last upgrade. */
   readonly revertedReleases?: readonly string[];
-  /** Whether the files only undo the last change that was applied. */
+  /** Those of `restartedObjects` that only go back to what ran before the last change. */
+  readonly revertedObjects?: readonly string[];
+  /** Whether the nodes only go back to what they ran before the last change. */
   readonly isRevert?: boolean;
 }
 

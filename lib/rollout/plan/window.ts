@@ -48,7 +48,8 @@ export function findWaiting(sources: PlanSources, changes: Changes): Waiting | u
   if (!closedWindow || isNewCluster(observed)) return undefined;
   const { opensAt, isRevert, restartedObjects = [], revertedReleases = [] } = closedWindow;
   const nodesGoAhead = isRevert || isDowngrade(changes) || goesBack(changes, observed);
-  const goAhead = [...listAppsInHand(baselineIn(observed)), ...revertedReleases];
+  const reverted = [...revertedReleases, ...(closedWindow.revertedObjects ?? [])];
+  const goAhead = [...listAppsInHand(baselineIn(observed)), ...reverted];
   const waits = (name: string) => !goAhead.includes(name);
   const waiting = {
     opensAt,
@@ -56,7 +57,7 @@ export function findWaiting(sources: PlanSources, changes: Changes): Waiting | u
     upgradesKubernetes: !nodesGoAhead && changes.kubernetesUpgrade !== undefined,
     releases: listRestarted(sources).filter(waits),
     areReleasesUnchecked: sources.releases === undefined,
-    objects: isRevert ? [] : restartedObjects.filter(waits),
+    objects: restartedObjects.filter(waits),
   };
   const { hostnames, upgradesKubernetes, objects } = waiting;
   if (!upgradesKubernetes && [...hostnames, ...waiting.releases, ...objects].length === 0)
