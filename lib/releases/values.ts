@@ -7,7 +7,7 @@ import { aboutRelease, refusal } from "../rollout/model/finding.ts";
 import { maxHarmlessNumber } from "../rollout/model/public-texts.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
-import { sortKeys } from "../util/values.ts";
+import { sortKeys, valueAt } from "../util/values.ts";
 
 /**
  * Returns the paths of the running values that are not declared and may be secret. That is all but
@@ -47,6 +47,22 @@ export const isAsDeclared = (
 ) =>
   isSameVersion(chart.metadata.version, declared.version) &&
   changedValues(config, declared.values).length === 0;
+
+/** Whether two revisions differ, and a declaration has all in which the later one does. */
+export function keepsEdit(
+  before: RevisionContent,
+  after: RevisionContent,
+  declared: { readonly version: string; readonly values: object },
+): boolean {
+  const { name, version } = after.chart.metadata;
+  const hasNewVersion = !isSameVersion(before.chart.metadata.version, version);
+  const edits = changedValues(before.config, after.config ?? {});
+  return (
+    name === before.chart.metadata.name &&
+    (hasNewVersion ? isSameVersion(version, declared.version) : edits.length > 0) &&
+    edits.every((edit) => isDeepStrictEqual(valueAt(declared.values, ...edit.path), edit.after))
+  );
+}
 
 /** A change to a Cilium value that describes the pod network. */
 export interface PodNetworkChange {

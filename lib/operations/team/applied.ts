@@ -322,8 +322,16 @@ export class Checkout {
         return isOlder || edit.earlier.includes(this.#valueOf(edit));
       }
       const hasHad = commits.some((each) => this.#valueAt(each, edit) === edit.value);
-      return !hasHad && !this.#isSuperseded(edit);
+      return !hasHad && (this.#awaitsMerge(edit) || !this.#isSuperseded(edit));
     });
+  }
+
+  /** Whether branches have an edit, and none of them has changed it again, as with a hotfix. */
+  #awaitsMerge(edit: Edit): boolean {
+    if (!edit.isCommitted) return false;
+    const options = ["--format=%(objectname)", "--contains", edit.commit];
+    const tips = this.#git("for-each-ref", ...options, "refs/heads", "refs/remotes");
+    return tips.length > 0 && tips.every((tip) => this.#valueAt(tip, edit) === edit.value);
   }
 
   /**
@@ -388,7 +396,16 @@ export class Checkout {
     if (isCommitted && succeeds("merge-base", "--is-ancestor", commit, "HEAD")) return true;
     // The user has discarded the edit, or has amended or dropped its commit.
     const isOnNoBranch = () => this.#git("for-each-ref", "--contains", commit).length === 0;
-    return clone === this.#clone() && (!isCommitted || isOnNoBranch());
+    return clone === this.#clone() && (!isCommitted || (isOnNoBranch() && this.#hasMade(commit)));
+  }
+
+  /** Whether this clone has made a commit. It loses a fetched one through someone's force push. */
+  #hasMade(commit: string): boolean {
+    const making =
+      /^\w+ (commit|revert|cherry-pick|am)\b|^[^:]*\((pick|reword|squash|fixup|edit|continue)\):|^[^:]*: Merge made/;
+    return this.#git("reflog", "show", "--all", "--no-show-signature", "--format=%H %gs").some(
+      (line) => line.startsWith(commit) && making.test(line),
+    );
   }
 
   /** Lists the commits that have every version of a file since a commit or a time. */
