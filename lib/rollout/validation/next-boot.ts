@@ -176,8 +176,12 @@ export function checkPlainReboot(
 ): Finding[] {
   const { active, details } = machine;
   const conditions = isObservedBroken(machine) ? [] : (details?.conditions ?? []);
-  const lasting = conditions.filter(
-    (each) => missingDocumentConditions(node, [each], active).length > 0,
+  const lasting = conditions.flatMap((each) =>
+    missingDocumentConditions(node, [each], active).map(({ message }) => ({
+      ...each,
+      message,
+      error: undefined,
+    })),
   );
   return judgeBoot({ node, machine, image: machine, config: active }, lasting, allow);
 }

@@ -25,7 +25,7 @@ export const extensionsOf = (id: string): string[] =>
 
 /** Returns a schematic's YAML. */
 export function schematicTextOf(id: string): string {
-  if (id === "plain") return "";
+  if (id === "plain") return "customization: {}\n";
   if (schematics[id]) return JSON.stringify(schematics[id]);
   const names =
     extensionsOf(id)

@@ -136,7 +136,7 @@ test.each([
   declareChart(sim, "cilium", chart);
   sim.after("reboot w2", () => {
     // The last comparison waits for this replica, and holds no lease meanwhile.
-    sim.injectFor(140, "replicaFailed", "w2");
+    sim.injectFor(75, "replicaFailed", "w2");
     void sim.startConcurrentUp();
   });
   expect((await sim.reboot("w2")).outcome).toBe(outcome);

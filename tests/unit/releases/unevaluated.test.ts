@@ -1,5 +1,6 @@
 /** Only a run that would install what cannot be evaluated is refused. */
 import { expect, test } from "vitest";
+import type { CheckName } from "../../../lib/config/checks.ts";
 import type { Unevaluated } from "../../../lib/config/apps/types.ts";
 import type { ApiReader } from "../../../lib/releases/api.ts";
 import { observeApps } from "../../../lib/releases/observe.ts";
@@ -48,7 +49,7 @@ for (const [name, part] of Object.entries(parts)) {
   );
 
   test(`the part "${name}" refuses the release's installation, and a new cluster`, async () => {
-    const refused = ["unevaluated-app"];
+    const refused: CheckName[] = ["unevaluated-app"];
     expect(await refusalsOf(part, "absent", sourcesOf("configured"))).toEqual(refused);
     expect(await refusalsOf(part, "unreachable", sourcesOf("maintenance"))).toEqual(refused);
   });
