@@ -1,7 +1,7 @@
 /** Only a run that would install what cannot be evaluated is refused. */
 import { expect, test } from "vitest";
-import type { CheckName } from "../../../lib/config/checks.ts";
 import type { Unevaluated } from "../../../lib/config/apps/types.ts";
+import type { CheckName } from "../../../lib/config/checks.ts";
 import type { ApiReader } from "../../../lib/releases/api.ts";
 import { observeApps } from "../../../lib/releases/observe.ts";
 import { checkUnevaluated } from "../../../lib/releases/unevaluated.ts";

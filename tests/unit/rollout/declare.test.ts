@@ -11,6 +11,12 @@ test.each<[Partial<Release>, object | undefined]>([
   [{ chart: "flannel" }, undefined],
 ])("a CNI release with %j declares the Cilium %j", (edit, expected) => {
   const releases = [declaredRelease({ chart: "cilium", version: "1.20.1", cni: true, ...edit })];
-  const stack = { bundle: { cluster: { id: "a" } }, nodes: [], manifests: [], unevaluated: [], releases };
+  const stack = {
+    bundle: { cluster: { id: "a" } },
+    nodes: [],
+    manifests: [],
+    unevaluated: [],
+    releases,
+  };
   expect(declare(stack as unknown as OpenedStack).cilium).toEqual(expected);
 });
