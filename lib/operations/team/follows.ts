@@ -120,7 +120,7 @@ export function finishedOf(
 }
 
 /** Whether a file has the chart or the values of a release that runs leave as it is. */
-export const isOfPausedRelease = ({ releases }: Pick<Stack, "releases">, file: string) =>
+const isOfPausedRelease = ({ releases }: Pick<Stack, "releases">, file: string) =>
   releases.some(({ paused, files }) => paused && files?.includes(file));
 
 /** Whether a file reaches no release but paused ones. Releases can share their `valuesFiles`. */
