@@ -32,6 +32,18 @@ const validateSettings = (config: Record<string, unknown>) =>
 const validatePatch = (text: string) =>
   readStack(project({ "patches/controller/example.yaml": text }), stackFile, base);
 
+function validateOwnValues(text: string) {
+  const root = project({
+    "shared/kube-system/cilium/release.yaml":
+      "{ chart: cilium, version: 1.20.6, repository: https://example.org, lifecycle: managed }",
+    "shared/kube-system/cilium/values.yaml": "operator: { replicas: 1, rollOutPods: true }\n",
+    "own/kube-system/cilium/values.yaml": text,
+  });
+  expect(readApps(root, ["shared", "own"]).releases).toMatchObject([
+    { values: { operator: { rollOutPods: true, ...parse(text).operator } } },
+  ]);
+}
+
 /** The first entry whose pattern matches an example validates it. */
 const validators: [pattern: RegExp, validate: (text: string) => unknown][] = [
   [/^(apiVersion: v1alpha1|machine:|cluster:)$/m, validatePatch],
@@ -41,6 +53,7 @@ const validators: [pattern: RegExp, validate: (text: string) => unknown][] = [
   [/^- hostname:/m, (text) => parseCluster({ ...base, nodes: [...base.nodes, ...parse(text)] })],
   [/^(chart|helmRelease):/m, (text) => releaseSchema.parse(parse(text))],
   [/^(namespaces|manifests):/m, (text) => fluxFileSchema.parse(parse(text))],
+  [/^operator:/m, validateOwnValues],
   [/^kind:/m, (text) => readApps(project({ "apps/example/manifests/a.yaml": text }), "apps")],
   [
     /^customization:/m,

@@ -50,7 +50,7 @@ test("add-ons that Talos deploys get no release, and what a rebuild needs is one
     expect.stringContaining("stacks/home/REBUILD.md"),
   ]);
   expect(stdout).toMatch(
-    /^Back up stacks\/home\/talsecret.yaml: .*\nRead .*\n\nNext: (.*\n)+ +pulumi up$/m,
+    /^Back up stacks\/home\/talsecret.yaml: .*\nRead .*\n\n(.*\n)*Next: (.*\n)+ +pulumi up$/m,
   );
 });
 
@@ -67,11 +67,13 @@ test.each(["flux/plex.yaml", ".flux/cilium.yaml"])(
   },
 );
 
-test("apps that validate would reject are written, but not used", async () => {
+test("a release that clashes with an add-on of Talos is written, but not used", async () => {
   const files = { "flux/cilium.yaml": helmRelease("cilium", "{ kubeProxyReplacement: true }") };
   const { rebuildFile, stack } = await importIn(files, noCni);
   expect(stack.releases).toEqual([]);
-  expect(rebuildFile).toMatch(/- stacks\/home\/apps: is not used yet.*Talos deploys kube-proxy/s);
+  expect(rebuildFile).toMatch(
+    /cilium\/release.yaml: cannot be evaluated: .*Talos deploys kube-proxy/,
+  );
 });
 
 test("a repository with Applications is pointed to the guide for Argo CD", async () => {
