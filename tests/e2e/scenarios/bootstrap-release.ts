@@ -79,7 +79,8 @@ export async function installBootstrapRelease(lab: Lab): Promise<void> {
 
   await step("as a managed release, it is adopted and follows its files", async () => {
     lab.write(`${folder}/release.yaml`, releaseFile("managed"));
-    await lab.up();
+    // The upgrade replaces the manual one of an earlier step.
+    await lab.up({ PHOEBE_ALLOW: "check/manual-edit/flux-system/flux2" });
     expect([await revisionStatuses(), await branch()]).toEqual([
       "superseded superseded deployed",
       "main",
