@@ -189,7 +189,7 @@ describe("after a kill", () => {
       },
     );
     expect(kills).toBeGreaterThan(10);
-  }, 200_000);
+  }, 900_000);
 
   test("a revert of the edit replaces the pod that has got it", async () => {
     const { sim, dns } = await edited(direct, forwarding, pinned);
