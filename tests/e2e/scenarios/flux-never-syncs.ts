@@ -117,7 +117,8 @@ export async function correctFluxSync(): Promise<void> {
     await setStatus("kustomization/root", { inventory: { entries: [{ id: "_a__Namespace" }] } });
     declare(lab, "other", "", "right: op://a/b/right");
     const { changes, text } = await lab.upWithoutCheck();
-    expect(Object.keys(changes)).toEqual(["unchanged"]);
+    // Only the record of the applied files follows the edit.
+    expect(changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
     expect(text).toContain("leaves it alone");
     expect(await readSpecs()).toEqual([corrected, corrected]);
   });
