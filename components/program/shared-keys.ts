@@ -1,6 +1,6 @@
 /**
- * Keeps two stacks from having the same keys in their configs. The stack files do not show that,
- * because `pulumi stack init --copy-config-from` encrypts each secret anew.
+ * Keeps two stacks from having the same keys in their configs. Comparing the stack files cannot
+ * detect shared keys, because `pulumi stack init --copy-config-from` re-encrypts each secret.
  */
 
 import * as pulumi from "@pulumi/pulumi";

@@ -66,7 +66,7 @@ test("an existing project without any backend is not changed, and the user logs 
   });
 });
 
-test("the user of an existing program without the cluster is told what to add", () => {
+test("shows what to add if an existing program has no TalosCluster", () => {
   const { commands } = startProject({
     "Pulumi.yaml": "name: mine\n",
     "index.ts": "export const a = 1;",
