@@ -6,6 +6,7 @@ import { readSettingsOffline } from "../../lib/config/resolve-settings.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import type { ClusterStatus } from "../../lib/operations/status.ts";
 import { startChecks } from "../../lib/operations/team/check.ts";
+import { stateReader } from "../../lib/operations/team/state.ts";
 import type { ReleaseStatus } from "../../lib/releases/status.ts";
 import { withSeverity } from "../../lib/rollout/model/finding.ts";
 import type { ReleaseChange } from "../../lib/rollout/model/plan.ts";
@@ -28,7 +29,8 @@ export async function withTeamRefusals(
   const { plan } = status;
   const shown = { ...plan.shown, releases: listChanges(planned, releases) };
   try {
-    const { findings } = await startChecks(name, cluster)({ ...planned, plan: { ...plan, shown } });
+    const check = startChecks(name, cluster, stateReader());
+    const { findings } = await check({ ...planned, plan: { ...plan, shown } });
     const refusals = [...plan.prevented.refusals, ...withSeverity("refusal", findings)];
     return { ...status, plan: { ...plan, prevented: { ...plan.prevented, refusals } } };
   } catch (error) {

@@ -2,9 +2,8 @@
 
 import * as pulumi from "@pulumi/pulumi";
 import type { PulumiState } from "../../lib/config/pulumi-state.ts";
-import { exportState } from "../../lib/config/resolve-settings.ts";
-import { UserError } from "../../lib/util/errors.ts";
-import { projectRoot } from "../../lib/util/paths.ts";
+import { stateReader } from "../../lib/operations/team/state.ts";
+import type { UserError } from "../../lib/util/errors.ts";
 import { oncePerRun } from "./once-per-run.ts";
 
 /** Reads the state of a stack of this project. Returns the error if that fails. */
@@ -12,10 +11,7 @@ export function readStackState(stack: string): Promise<PulumiState | UserError> 
   const organization = pulumi.getOrganization();
   // A self-managed backend has no organizations, and older ones accept no qualified name.
   const prefix = organization === "organization" ? "" : `${organization}/${pulumi.getProject()}/`;
-  return exportState(projectRoot, prefix + stack).catch(
-    ({ message }: Error) =>
-      new UserError(`Cannot read the state of the stack ${stack}: ${message}`),
-  );
+  return stateReader(prefix)(stack);
 }
 
 /** Returns the selected stack's state as it was before this run. */

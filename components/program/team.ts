@@ -8,6 +8,7 @@ import { startChecks } from "../../lib/operations/team/check.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import { type Finding, prevents, warning, withSeverity } from "../../lib/rollout/model/finding.ts";
 import { isJob, log, saveWait } from "./log.ts";
+import { readOwnState, readStackState } from "./state.ts";
 
 /** Adds refusals and the run's records to a plan, and prints warnings. */
 export type TeamCheck = (planned: PlannedStack) => Promise<PlannedStack>;
@@ -18,11 +19,10 @@ export type TeamCheck = (planned: PlannedStack) => Promise<PlannedStack>;
  * @returns A function that judges a plan. It throws a `UserError` if the state cannot be read.
  */
 export function startTeamChecks(cluster: Cluster): TeamCheck {
-  const organization = pulumi.getOrganization();
-  // A self-managed backend has no organizations, and older ones accept no qualified name.
-  const prefix = organization === "organization" ? "" : `${organization}/${pulumi.getProject()}/`;
-  const check = startChecks(prefix + pulumi.getStack(), cluster);
-
+  const name = pulumi.getStack();
+  const check = startChecks(name, cluster, (stack) =>
+    stack === name ? readOwnState() : readStackState(stack),
+  );
   return async (planned) => {
     const keepsToWindows = isJob() && planned.stack.maintenance !== undefined;
     const { findings, records, isRevert, revertedObjects } = await check(planned, {

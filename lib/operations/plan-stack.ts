@@ -39,7 +39,7 @@ import { findOutdatedKubernetes, runningNodes } from "../rollout/observe/running
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
-import { allowedNamesOf, type ClosedWindow, type PlanSources } from "../rollout/plan/sources.ts";
+import { type ClosedWindow, overridesOf, type PlanSources } from "../rollout/plan/sources.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
@@ -159,8 +159,7 @@ function repairScopeOf(
     }
   };
   return {
-    allow: allowedNamesOf(nodes),
-    allowedForRun: nodes.allowedForRun,
+    ...overridesOf(nodes),
     isUnfinished: baseline !== undefined,
     changed: releasesIn(baseline),
     confirmed: nodes.confirmed,

@@ -14,7 +14,7 @@ import { applyOverrides, type Finding, refusal } from "../rollout/model/finding.
 import { createsCluster } from "../rollout/model/plan.ts";
 import { isNewCluster } from "../rollout/observe/observe.ts";
 import { planBootstrap } from "../rollout/plan/bootstrap.ts";
-import { allowedNamesOf, type PlanSources } from "../rollout/plan/sources.ts";
+import { overridesOf, type PlanSources } from "../rollout/plan/sources.ts";
 import { edit } from "../rollout/stop/remedy.ts";
 import { UserError } from "../util/errors.ts";
 import type { ApiReader } from "./api.ts";
@@ -95,6 +95,5 @@ export async function checkUnevaluated(
   );
   const clashing = stack.unevaluated.filter(({ replaces }) => replaces);
   const ofAddOns = clashing.length > 0 ? checkNewAddOns(clashing, sources) : [];
-  const allowed = { allow: allowedNamesOf(sources), allowedForRun: sources.allowedForRun };
-  return applyOverrides([...refusals, ...ofAddOns], allowed);
+  return applyOverrides([...refusals, ...ofAddOns], overridesOf(sources));
 }

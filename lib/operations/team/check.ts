@@ -12,7 +12,7 @@ import { readProjectSettings } from "../../config/settings.ts";
 import { applyOverrides, type Finding } from "../../rollout/model/finding.ts";
 import { createsCluster, impactOf, type Plan } from "../../rollout/model/plan.ts";
 import { runningNodes } from "../../rollout/observe/running.ts";
-import { allowedNamesOf } from "../../rollout/plan/sources.ts";
+import { overridesOf } from "../../rollout/plan/sources.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { runGit } from "../../util/git.ts";
 import { projectRoot } from "../../util/paths.ts";
@@ -40,7 +40,7 @@ import {
 } from "./follows.ts";
 import { type InputFiles, lackingFileTest, listInputFiles, pausedFileTest } from "./inputs.ts";
 import { refuseUntried } from "./refuse-untried.ts";
-import { emptyState, readState, type StackState } from "./state.ts";
+import { emptyState, recordsIn, type StackState, type StateReader } from "./state.ts";
 
 /** What the team's checks say about a plan. */
 export interface TeamVerdict {
@@ -66,17 +66,14 @@ interface RunOptions {
 /**
  * Begins to read Pulumi's state, so that this overlaps with reading the cluster.
  *
- * @param qualifiedName - The stack's name as Pulumi takes it: `home` or `org/project/home`.
  * @returns A function that judges a plan. It throws a `UserError` if the stack's own state cannot be
  *   read.
  */
-export function startChecks(qualifiedName: string, cluster: Cluster) {
-  const name = qualifiedName.replace(/^.*\//, "");
-  const startReading = (stack: string) =>
-    readState(projectRoot, qualifiedName.slice(0, -name.length) + stack).catch(
-      ({ message }: Error) =>
-        new UserError(`Cannot read the state of the stack ${stack}: ${message}`),
-    );
+export function startChecks(name: string, cluster: Cluster, readState: StateReader) {
+  const startReading = async (stack: string) => {
+    const state = await readState(stack);
+    return state instanceof UserError ? state : recordsIn(state);
+  };
   const leader = leaderOf(cluster.follows);
   const inputs = listInputFiles(projectRoot, cluster);
   const stackFiles = listStackFiles(name);
@@ -92,7 +89,7 @@ export function startChecks(qualifiedName: string, cluster: Cluster) {
     const { findings, applied, ...revert } = hasCommit
       ? withWaiting(checkCheckout(planned, inputs, stackFiles, stored), planned, options)
       : { findings: [], applied: undefined, isRevert: false };
-    const allowed = { allow: allowedNamesOf(planned), allowedForRun: planned.allowedForRun };
+    const allowed = overridesOf(planned);
     if (!leader && !isFollowed)
       return { findings: applyOverrides(findings, allowed), records: { applied }, ...revert };
 

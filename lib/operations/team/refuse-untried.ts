@@ -1,5 +1,6 @@
 /** Words the refusal of a stack that would get ahead of its leader (follows.ts). */
 
+import { formatOpening } from "../../config/maintenance.ts";
 import { type Finding, refusal } from "../../rollout/model/finding.ts";
 import { command, type Remedy, repair } from "../../rollout/stop/remedy.ts";
 import { oneLine } from "../../util/lines.ts";
@@ -107,6 +108,5 @@ function firstStep(doubts: readonly Doubt[], { leader, soak }: Circumstances): R
   if (brief.some(({ isCurrent }) => !isCurrent))
     return repair(`Use a later commit, whose changes ${leader} has run for long enough.`);
   const due = soak.now + soak.seconds - Math.min(...brief.map(({ seconds }) => seconds));
-  const time = new Date(Math.ceil(due / 60) * 60_000).toISOString().slice(0, 16).replace("T", " ");
-  return repair(`Run this again after ${time} UTC.`);
+  return repair(`Run this again after ${formatOpening(new Date(Math.ceil(due / 60) * 60_000))}.`);
 }

@@ -1,7 +1,9 @@
 /** Reads the records that runs leave in Pulumi's state, for other checkouts and other stacks. */
 
-import { type RecordKind, recordIn } from "../../config/pulumi-state.ts";
+import { type PulumiState, type RecordKind, recordIn } from "../../config/pulumi-state.ts";
 import { exportState } from "../../config/resolve-settings.ts";
+import { UserError } from "../../util/errors.ts";
+import { projectRoot } from "../../util/paths.ts";
 import { sha256 } from "../../util/strings.ts";
 import { sortKeys } from "../../util/values.ts";
 
@@ -34,13 +36,20 @@ export const emptyState: StackState = {
   isBusy: false,
 };
 
-/**
- * Reads a stack's state from Pulumi's backend. It decrypts nothing, and so needs no passphrase.
- *
- * @throws {UserError} If the backend does not have the stack, or cannot be read.
- */
-export async function readState(root: string, stack: string): Promise<StackState> {
-  const state = await exportState(root, stack);
+/** Reads the state of one of the project's stacks. Returns the error if that fails. */
+export type StateReader = (stack: string) => Promise<PulumiState | UserError>;
+
+/** @param prefix - What Pulumi needs before a stack's name, such as `org/project/`. */
+export const stateReader =
+  (prefix = ""): StateReader =>
+  (stack) =>
+    exportState(projectRoot, prefix + stack).catch(
+      ({ message }: Error) =>
+        new UserError(`Cannot read the state of the stack ${stack}: ${message}`),
+    );
+
+/** Returns the records in a state. */
+export function recordsIn(state: PulumiState): StackState {
   return {
     read: (kind) => recordIn(state, kind),
     storedAt({ type }) {

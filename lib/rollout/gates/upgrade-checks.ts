@@ -1,7 +1,7 @@
 /** Asks the API servers for what plan/upgrade-checks.ts judges. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import { allowedIn, type ReadContext } from "../model/context.ts";
+import { overridesIn, type ReadContext } from "../model/context.ts";
 import { applyOverrides, blockedStopOf, prevents } from "../model/finding.ts";
 import type { MinorUpgrade } from "../model/minor-upgrade.ts";
 import { orUnknown } from "../model/wait.ts";
@@ -42,7 +42,7 @@ export async function assertRemovedApisUnused(
   upgrade: MinorUpgrade,
 ): Promise<void> {
   const apis = await withApi(context, (api) => readRemovedApis(context, api, upgrade));
-  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const allowed = overridesIn(context);
   const refusals = applyOverrides(checkRemovedApiUse(upgrade, apis), allowed).filter(prevents);
   if (refusals.length > 0) throw new StopError({ ...blockedStopOf(refusals), code: "preflight" });
 }

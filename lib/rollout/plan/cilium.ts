@@ -14,7 +14,7 @@ import { type Action, impactOf, type ReleaseOrder } from "../model/plan.ts";
 import { isNewCluster, nodeObjectOf } from "../observe/observe.ts";
 import { runningNodes } from "../observe/running.ts";
 import { edit, type Remedy } from "../stop/remedy.ts";
-import { allowedNamesOf, type PlanSources } from "./sources.ts";
+import { overridesOf, type PlanSources } from "./sources.ts";
 
 /** The first release with the fix in each minor version of Cilium, oldest first. */
 const fixedVersions = ["1.18.14", "1.19.8", "1.20.2"];
@@ -50,8 +50,7 @@ export function checkCilium(
     ),
     ...(booting.length > 0 && !isKernelInUse ? refuseUnread(sources) : []),
   ];
-  const { allowedForRun } = sources;
-  return applyOverrides(findings.slice(0, 1), { allow: allowedNamesOf(sources), allowedForRun });
+  return applyOverrides(findings.slice(0, 1), overridesOf(sources));
 }
 
 function refuseOutdated(tags: readonly string[], advise: (fixed: string) => Remedy): Finding[] {

@@ -3,7 +3,7 @@
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import type { ClusterHealth } from "../halt/regressions.ts";
 import type { Declared } from "../model/declared.ts";
-import type { Finding } from "../model/finding.ts";
+import type { Allowed, Finding } from "../model/finding.ts";
 import type { PreflightResult, ReleaseChange } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { ObservedCni } from "../observe/cni.ts";
@@ -111,6 +111,12 @@ export const allowedNamesOf = ({ declared, allowedForRun }: PlanSources) => [
   ...declared.cluster.allow,
   ...allowedForRun,
 ];
+
+/** Returns the overrides in the form that `applyOverrides` takes. */
+export const overridesOf = (sources: PlanSources): Allowed => ({
+  allow: allowedNamesOf(sources),
+  allowedForRun: sources.allowedForRun,
+});
 
 /** Returns the YAML of the schematics that are declared, recorded or running, by ID. */
 export function knownSchematicsOf(sources: PlanSources): Map<string, string> {

@@ -1,20 +1,19 @@
 /** The status of a stack that follows this repository's stack `lab`, which has never run. */
 import { expect, test, vi } from "vitest";
 import { withTeamRefusals } from "../../../cli/status/team.ts";
+import { exportState } from "../../../lib/config/resolve-settings.ts";
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import type { ClusterStatus } from "../../../lib/operations/status.ts";
-import { emptyState, readState } from "../../../lib/operations/team/state.ts";
 import { defaultSettings } from "../../support/project.ts";
 import { planWith, upgrade } from "../rollout/plan/plans.ts";
 
-vi.mock("../../../lib/operations/team/state.ts", { spy: true });
 vi.mock(import("../../../lib/config/resolve-settings.ts"), async (importOriginal) => {
   const original = await importOriginal();
   const readSettingsOffline = (file: string) =>
     file === "Pulumi.production.yaml"
       ? { settings: { ...defaultSettings, patches: "stacks/lab/patches", follows: "lab" } }
       : original.readSettingsOffline(file);
-  return { ...original, readSettingsOffline };
+  return { ...original, readSettingsOffline, exportState: vi.fn() };
 });
 
 function read() {
@@ -32,12 +31,12 @@ function read() {
 }
 
 test("the status has the refusal that a run would get", async () => {
-  vi.mocked(readState).mockResolvedValue(emptyState);
+  vi.mocked(exportState).mockResolvedValue({ stack: "lab", resources: [] });
   expect((await read()).plan.prevented.refusals).toMatchObject([{ check: "follows" }]);
 });
 
 test("without a backend, the status says what it does not know", async () => {
-  vi.mocked(readState).mockRejectedValue(new Error("not logged in"));
+  vi.mocked(exportState).mockRejectedValue(new Error("not logged in"));
   const { plan, problems } = await read();
   expect(plan.prevented.refusals).toEqual([]);
   expect(problems).toEqual([expect.stringMatching(/not known whether.*not logged in/)]);

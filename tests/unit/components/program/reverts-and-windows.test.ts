@@ -30,7 +30,11 @@ vi.mock(import("../../../../lib/operations/team/state.ts"), async (importOrigina
   const original = await importOriginal();
   const read = ({ type }: { type: string }) =>
     (type === appliedRecord.type ? world.applied : undefined) as never;
-  return { ...original, readState: async () => ({ ...original.emptyState, read }) };
+  return {
+    ...original,
+    stateReader: () => async (stack) => ({ stack, resources: [] }),
+    recordsIn: () => ({ ...original.emptyState, read }),
+  };
 });
 
 const [patch, manifest] = ["patches/global/a.yaml", "apps/web/manifests/a.yaml"];

@@ -12,7 +12,7 @@ vi.mock("../../../../components/program/log.ts");
 vi.mock("../../../../lib/clients/pulumi-process.ts");
 vi.mock(import("../../../../lib/operations/team/state.ts"), async (importOriginal) => {
   const original = await importOriginal();
-  return { ...original, readState: async () => original.emptyState };
+  return { ...original, stateReader: () => async (stack) => ({ stack, resources: [] }) };
 });
 
 test.each([
