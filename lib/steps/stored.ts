@@ -11,7 +11,7 @@ import { commandLine } from "../util/command-line.ts";
 import { docLink } from "../util/paths.ts";
 import { fromStored, type StoredFormat } from "../util/stored.ts";
 
-/** A rollout step's standard input. */
+/** A rollout step's standard input. Before format 4, the step `finish` has no `declared`. */
 export const requestFormat = {
   version: 4,
   schema: z.object({

@@ -43,7 +43,7 @@ const finishedSchema = z.object({
   kubernetes: z.string(),
   /** The chart's version, by `<namespace>/<release>`. */
   charts: byName,
-  /** In format 1, instead of `history`: the older versions that have passed. */
+  /** The older versions that have passed, in a record without `history`. */
   earlier: z.record(z.string(), z.array(z.string())).optional(),
   /** This run and the runs before it. */
   history: packedHistory.optional(),
@@ -52,6 +52,7 @@ const finishedSchema = z.object({
 export type Finished = z.infer<typeof finishedSchema>;
 type Digests = Finished["files"];
 
+/** Format 1 has `earlier` instead of `history`. */
 export const finishedFormat = { version: 2, schema: finishedSchema };
 export const finishedRecord: RecordKind<Finished> = {
   type: "phoebe:index:Finished",

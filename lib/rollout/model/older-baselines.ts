@@ -1,4 +1,21 @@
-/** Converts what earlier versions have stored as the baseline (baseline.ts). */
+/**
+ * Converts what earlier versions have stored as the baseline (baseline.ts).
+ *
+ * These fields need no conversion, and are absent before the format that added them:
+ *
+ * - 2: `probes`, `releases` and `unsteady`.
+ * - 3: `loadBalancers`, `passedChecks`, a change's `paths` and `earlierRegressions`, and a release's
+ *   `faults` and `followsHalt`.
+ * - 5: `rolledBack`, and a change's `previousConfigId`.
+ * - 6: `failedProbes` and `hasLostConnection`.
+ * - 7: `loads`, `manifests`, a change's `precedesEdit`, a workload's `brokenRevision`, a release's
+ *   `hasChangedAgain`, `wasFix` in `rolledBack`, and the addresses and ports in `loadBalancers`.
+ * - 8: `unreached`, `seenBy`, `areReleasesUndone`, `manifests.upgrade`, a change's `isRepair`, and
+ *   a release's `isOfTalos`.
+ *
+ * Before format 8, a failure has only its key, so most converted failures lack `fault`. Only versions
+ * up to 0.8 set a change's `awaitsConfig`, because they upgraded the whole control plane first.
+ */
 
 import { hash } from "node:crypto";
 import { z } from "zod";
