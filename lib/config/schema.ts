@@ -310,8 +310,8 @@ export const clusterSchema = z.strictObject({
   maintenance: maintenanceSchema
     .optional()
     .describe(
-      "When `phoebe ci up` may begin to reboot a node or to restart its services. The keys are " +
-        "the same as tuppr's. The windows do not hold back a run in a terminal, or a revert.",
+      "When `phoebe ci up` may begin to reboot a node, or to restart services or pods. The keys " +
+        "are the same as tuppr's. The windows do not hold back a run in a terminal, or a revert.",
     ),
   follows: z
     .union(

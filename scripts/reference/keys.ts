@@ -20,7 +20,7 @@ export interface JsonSchema {
  * @throws If a key has no description.
  */
 export function documentKeys(schema: JsonSchema, path = ""): string[] {
-  if (schema.anyOf) return schema.anyOf.flatMap((variant) => documentKeys(variant, path));
+  if (schema.anyOf) return joinMappings(schema.anyOf).flatMap((each) => documentKeys(each, path));
   if (schema.items) return documentKeys(schema.items, `${path}[]`);
   if (!schema.properties) return [];
 
@@ -38,6 +38,14 @@ export function documentKeys(schema: JsonSchema, path = ""): string[] {
   ];
 }
 
+/** Joins the variants that are mappings, so that they share a section. None of their keys is required. */
+function joinMappings(variants: readonly JsonSchema[]): readonly JsonSchema[] {
+  const mappings = variants.flatMap(({ properties }) => properties ?? []);
+  if (mappings.length < 2) return variants;
+  const others = variants.filter(({ properties }) => !properties);
+  return [...others, { properties: Object.assign({}, ...mappings) }];
+}
+
 function formatDefault(value: unknown): string {
   if (value === undefined) return "";
   return ` Default: ${code(typeof value === "string" ? value : JSON.stringify(value))}.`;
@@ -45,7 +53,7 @@ function formatDefault(value: unknown): string {
 
 function formatType(schema: JsonSchema): string {
   if (schema.enum) return schema.enum.map(code).join(", ");
-  if (schema.anyOf) return schema.anyOf.map(formatType).join(" or ");
+  if (schema.anyOf) return [...new Set(schema.anyOf.map(formatType))].join(" or ");
   if (schema.items) return `list (${formatType(schema.items)})`;
   // A second type only allows the same value in quotes.
   const [type = "any"] = [schema.type].flat();
