@@ -12,6 +12,7 @@ import { UserError } from "../../util/errors.ts";
 import { isWorkloadName } from "../../util/object-names.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { recordReleases } from "../gates/baseline/gate.ts";
+import { selectTesters } from "../gates/baseline/missing-tests.ts";
 import { readObjectDigests } from "../gates/baseline/undone-releases.ts";
 import { withReleaseLease } from "../gates/lease.ts";
 import { describeBeforeChange } from "../health/release.ts";
@@ -28,13 +29,10 @@ import { readRelease } from "../observe/release.ts";
  * until then. It never halts, because the change may be the fix.
  *
  * @param names - In the form of util/object-names.ts.
+ * @throws {StopError} If every node is paused.
  */
-export function beginObjects(context: Context, { nodes }: Declared, names: readonly string[]) {
-  return recordObjects(
-    context,
-    nodes.filter(({ paused }) => !paused),
-    names,
-  );
+export async function beginObjects(context: Context, declared: Declared, names: readonly string[]) {
+  await recordObjects(context, await selectTesters(context, declared), names);
 }
 
 /** Like `beginObjects`. `isOfTalos` says that the objects are those of Talos's manifests. */

@@ -147,6 +147,27 @@ test("while test pods are refused, an object is written, but a release is not", 
   expect((await expectStop(sim, "untestable")).changes).toEqual([]);
 });
 
+test.each(["an object", "a release"])(
+  "while every node is paused, %s is not changed",
+  async (kind) => {
+    const { sim, edit } = await clusterWithCorefile("good");
+    addReleases(sim);
+    for (const hostname of ["c1", "w1"]) sim.stack.node(hostname).paused = true;
+    if (kind === "an object") {
+      await expect(edit("typo")).rejects.toThrow("every node is paused");
+      return;
+    }
+    declareChart(sim, "cilium", "silent");
+    const { changes, remedies } = await expectStop(sim, "untestable");
+    expect([changes, remedies]).toMatchObject([
+      [],
+      [{ action: "unpause" }, { names: ["untested/paused"] }],
+    ]);
+    declareChart(sim, "cilium", "harmless");
+    expect((await sim.up({ allow: ["untested/paused"] })).outcome).toBe("succeeded");
+  },
+);
+
 test("a workload among the objects has to be rolled out", async () => {
   const { sim } = await clusterWithCorefile();
   const app = sim.cluster.workloads.add("DaemonSet", "plain", { rolls: true, badVersion: 2 });

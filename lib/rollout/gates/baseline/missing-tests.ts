@@ -3,7 +3,7 @@
  * tests, and probes/untested.ts has the rules.
  */
 
-import { mayBePermanent } from "../../../config/overrides.ts";
+import { isAllowed, mayBePermanent } from "../../../config/overrides.ts";
 import {
   afterPasses,
   coreTests,
@@ -20,6 +20,7 @@ import {
   emptyBaseline,
   hasChangedRelease,
   hasWorked,
+  isHaltStanding,
   type KnownProbes,
   type Obstacle,
   type RequiredProbes,
@@ -28,7 +29,7 @@ import {
 } from "../../model/baseline.ts";
 import { type ConditionType, coreProbes, type ProbeType } from "../../model/conditions.ts";
 import { allowedIn, type Context } from "../../model/context.ts";
-import { type NodeRef, nameOf } from "../../model/declared.ts";
+import { type Declared, hostnamesOf, type NodeRef, nameOf } from "../../model/declared.ts";
 import { warn } from "../../model/events.ts";
 import { imageIdOf } from "../../model/node-state.ts";
 import { retryIfAny, sleep, waitUpTo } from "../../model/wait.ts";
@@ -110,6 +111,27 @@ export async function awaitTestable(
   const precedesEdits = change.kind === "upgrade" || change.needsPassingProbes;
   const remedies = remediesFor(context, objections, precedesEdits ? [editFirst] : []);
   throw new StopError({ code: "untestable", facts: factsOf(objections), remedies });
+}
+
+/**
+ * Returns the nodes that test the change of a release or an object: those that are not paused.
+ *
+ * @throws {StopError} If there are none, unless the change may be the fix of an earlier one.
+ */
+export async function selectTesters(context: Context, { nodes }: Declared): Promise<NodeRef[]> {
+  const unpaused = nodes.filter(({ paused }) => !paused);
+  const override = "untested/paused";
+  if (unpaused.length > 0 || isAllowed(allowedIn(context), override)) return unpaused;
+  const baseline = await withApi(context, readBaseline);
+  if (isHaltStanding(baseline) || releasesIn(baseline).length > 0) return [];
+  throw new StopError({
+    code: "untestable",
+    facts: ["every node is paused, and phoebe starts no test pod on a paused node"],
+    remedies: [
+      { action: "unpause", hostnames: hostnamesOf(nodes) },
+      ...allowForRun([override], context.overrides.allow),
+    ],
+  });
 }
 
 /**
