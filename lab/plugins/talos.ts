@@ -5,7 +5,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
 import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
-import { Talos } from "../../lib/clients/talos/client.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 import { reencodeSchematic } from "./talos-schematic.ts";
 
@@ -49,6 +48,8 @@ async function postSchematic(schematic: string): Promise<string> {
 /** Gets a kubeconfig from a node. Retries for ten minutes, like the official plugin. */
 async function fetchKubeconfig(inputs: Values): Promise<{ id: string; outputs: Values }> {
   const { caCertificate: ca, clientCertificate: crt, clientKey: key } = inputs.clientConfiguration;
+  // Most runs send no request, and loading the client takes half of this plugin's start.
+  const { Talos } = await import("../../lib/clients/talos/client.ts");
   const talos = new Talos({ ca, crt, key });
   const deadline = Date.now() + retryTimeoutMs;
   for (;;) {
