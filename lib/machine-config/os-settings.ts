@@ -78,6 +78,15 @@ export function onlyRemovesKernelSettings(before: string, after: string): boolea
   );
 }
 
+/** Whether an edit sets kernel parameters and does nothing else, so that a status shows its effect. */
+export function onlySetsKernelParameters(before: string, after: string): boolean {
+  const set = changedOsSettings(before, after);
+  return (
+    changesBetween(before, after).every(({ path }) => isWithin(path, "kernelParameters")) &&
+    changedOsSettings(after, before).every((id) => set.includes(id))
+  );
+}
+
 /** The ID of a volume as a setting, such as `volume u-data`. */
 export const settingIdOf = (volume: string) => `volume ${volume}`;
 
