@@ -14,31 +14,61 @@ import { compare, report, useInstalledProject } from "./measure.ts";
 
 const project = useInstalledProject();
 
-const sides = { phoebe: "10.162.0", script: "10.162.1" };
-type Side = keyof typeof sides;
+type Side = "phoebe" | "script";
+
+/** A column of the table, with the seconds that each side has needed for its jobs. */
+interface Column extends Size {
+  readonly jobs: readonly Job[];
+  readonly seconds: Record<Side, Map<Job, number>>;
+}
+
+function columnOf(nodeCount: number, machines: Size["machines"], all: readonly Job[]): Column {
+  const selection = new RegExp(process.env.BENCH_JOBS ?? "", "i");
+  const selected = all.filter((job) => job === bringUp || selection.test(job.name));
+  return { nodeCount, machines, jobs: selected, seconds: { phoebe: new Map(), script: new Map() } };
+}
+
+const smallFast = columnOf(4, "fast", jobs);
+const largeFast = columnOf(20, "fast", [...jobs, batchedUpgrade]);
+const smallRealistic = columnOf(4, "realistic", jobs);
+// All jobs would take three hours here.
+const largeRealistic = columnOf(20, "realistic", [bringUp, batchedUpgrade]);
 
 const titleOf = ({ nodeCount, machines }: Size) => `${nodeCount} ${machines} machines`;
 
-/** The seconds that each job has taken, by the title of their column. */
-const results = new Map<string, Record<Side, Map<Job, number>>>();
-
-/** Does the jobs on a new lab, and returns their times. */
-async function timeJobs(side: Side, size: Size, list: readonly Job[]): Promise<Map<Job, number>> {
-  const cluster = await BenchCluster.start(side, sides[side], project, size);
-  const times = new Map<Job, number>();
-  for (const job of list) {
-    await job.edit?.(cluster);
-    const script = side === "script" ? await Script.prepare(cluster) : undefined;
-    const action = () => (script ? job.script(script) : job.phoebe(cluster));
-    const [seconds = 0] = await compare(job.onlyReads ? 5 : 1, [action]);
-    times.set(job, seconds);
-    report(`${titleOf(size)}, ${side}: ${job.name} `, `${seconds.toFixed(2)} s`);
-    if (!script && !job.onlyReads) keepLog(`${titleOf(size)} ${job.name}`);
-    if (!script && job === bringUp) await cluster.lab.writeCredentials();
-    await job.check?.(cluster);
+/** Does a column's jobs with each side in turn, each time on a new lab. */
+async function timeJobs(column: Column, sides: readonly Side[] = ["phoebe", "script"]) {
+  const { nodeCount } = column;
+  for (const side of sides) {
+    const name = `${side}-${nodeCount}`;
+    const cluster = await BenchCluster.start(name, `10.162.${nodeCount}`, project, column);
+    for (const job of column.jobs) {
+      await job.edit?.(cluster);
+      const seconds = await timers[side](job, cluster);
+      report(`${titleOf(column)}, ${side}: ${job.name} `, `${seconds.toFixed(2)} s`);
+      await job.check?.(cluster);
+      column.seconds[side].set(job, seconds);
+    }
+    await cluster.lab.stop();
   }
-  await cluster.lab.stop();
-  return times;
+}
+
+const timers: Record<Side, (job: Job, cluster: BenchCluster) => Promise<number>> = {
+  async phoebe(job, cluster) {
+    const seconds = await medianSeconds(job, () => job.phoebe(cluster));
+    if (!job.onlyReads) keepLog(`${titleOf(cluster.size)} ${job.name}`);
+    if (job === bringUp) await cluster.lab.writeCredentials();
+    return seconds;
+  },
+  async script(job, cluster) {
+    const script = await Script.prepare(cluster);
+    return medianSeconds(job, () => job.script(script));
+  },
+};
+
+async function medianSeconds({ onlyReads }: Job, action: () => Promise<unknown>): Promise<number> {
+  const [seconds = 0] = await compare(onlyReads ? 3 : 1, [action]);
+  return seconds;
 }
 
 /** Copies the last run's log, whose timestamps show where the time has gone. */
@@ -47,40 +77,33 @@ function keepLog(title: string): void {
   cpSync(realpathSync(join(project, ".phoebe/logs/latest")), copy);
 }
 
-const columns: (Size & { readonly list: readonly Job[] })[] = [
-  { nodeCount: 4, machines: "fast", list: jobs },
-  { nodeCount: 20, machines: "fast", list: [...jobs, batchedUpgrade] },
-  { nodeCount: 4, machines: "realistic", list: jobs },
-  // All jobs would take three hours here.
-  { nodeCount: 20, machines: "realistic", list: [bringUp, batchedUpgrade] },
-];
+// These machines mostly wait, so two labs run at once. phoebe uses only one of them at a time.
+test("the jobs on realistic machines", { timeout: 7_200_000 }, async () => {
+  const lanes = [timeJobs(smallRealistic), timeJobs(largeRealistic, ["script", "phoebe"])];
+  // A failure in one lab must not stop the other.
+  await Promise.allSettled(lanes);
+  await Promise.all(lanes);
+});
 
-test.for(columns.map((column) => [titleOf(column), column] as const))(
-  "every job on %s",
-  async ([title, size]) => {
-    const selection = new RegExp(process.env.BENCH_JOBS ?? "", "i");
-    const list = size.list.filter((job) => job === bringUp || selection.test(job.name));
-    const first = timeJobs("phoebe", size, list);
-    // Realistic machines mostly wait, so both labs run at once.
-    if (size.machines === "fast") await first;
-    const [phoebe, script] = await Promise.all([first, timeJobs("script", size, list)]);
-    results.set(title, { phoebe, script });
-  },
-);
+test("the jobs on 4 fast machines", () => timeJobs(smallFast));
+
+test("the jobs on 20 fast machines", () => timeJobs(largeFast));
 
 const formatSeconds = (seconds: number) => seconds.toFixed(seconds < 10 ? 1 : 0);
 
+function cellOf(job: Job, { seconds }: Column): string {
+  const [phoebe, script] = [seconds.phoebe.get(job), seconds.script.get(job)];
+  if (phoebe === undefined || script === undefined) return "";
+  const ratio = phoebe / script;
+  return `**${ratio.toFixed(ratio < 10 ? 2 : 0)}** (${formatSeconds(phoebe)}/${formatSeconds(script)})`;
+}
+
 afterAll(() => {
-  const cellsOf = (job: Job) =>
-    [...results.values()].map((times) => {
-      const [phoebe, script] = [times.phoebe.get(job), times.script.get(job)];
-      if (phoebe === undefined || script === undefined) return "";
-      return `**${(phoebe / script).toFixed(2)}** (${formatSeconds(phoebe)} / ${formatSeconds(script)})`;
-    });
+  const columns = [smallFast, largeFast, smallRealistic, largeRealistic];
   const rows = [
-    ["Job", ...results.keys()],
-    ["---", ...results.keys().map(() => "--:")],
-    ...[...jobs, batchedUpgrade].map((job) => [job.name, ...cellsOf(job)]),
+    ["Job", ...columns.map(titleOf)],
+    ["---", ...columns.map(() => "--:")],
+    ...[...jobs, batchedUpgrade].map((job) => [job.name, ...columns.map((it) => cellOf(job, it))]),
   ];
   process.stdout.write(rows.map((row) => `| ${row.join(" | ")} |\n`).join(""));
 });

@@ -1,5 +1,5 @@
 /** Helpers for benchmarks. Computers differ, so each figure is compared within the same run. */
-import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll } from "vitest";
@@ -29,29 +29,6 @@ export async function measureSeconds(action: () => Promise<unknown>): Promise<nu
   const start = performance.now();
   await action();
   return (performance.now() - start) / 1000;
-}
-
-/** What an action has cost. */
-export interface Cost {
-  readonly seconds: number;
-  /** The user and system time of the programs that it ran, without the lab's machines. */
-  readonly processorSeconds: number;
-}
-
-/** Returns the processor time of all descendants that have ended, and that a parent has awaited. */
-function processorSecondsOfChildren(): number {
-  // These are cutime and cstime of proc_pid_stat(5), in hundredths of a second.
-  const afterName = readFileSync("/proc/self/stat", "utf8")
-    .replace(/^.*\) /, "")
-    .split(" ");
-  return (Number(afterName[13]) + Number(afterName[14])) / 100;
-}
-
-/** Measures an action that runs programs. */
-export async function measureCost(action: () => Promise<unknown>): Promise<Cost> {
-  const before = processorSecondsOfChildren();
-  const seconds = await measureSeconds(action);
-  return { seconds, processorSeconds: processorSecondsOfChildren() - before };
 }
 
 /** Returns the median of an odd number of samples. */

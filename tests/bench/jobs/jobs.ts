@@ -120,6 +120,11 @@ export const jobs: readonly Job[] = [
     edit(cluster) {
       const bump = (text: string) => text.replace(/^version: .*/m, "version: 1.99.0");
       cluster.edit("apps/kube-system/coredns/release.yaml", bump);
+      // The stand-in chart has the same image in every version.
+      cluster.edit(
+        "apps/kube-system/coredns/values.yaml",
+        (text) => `${text}image: { tag: new }\n`,
+      );
       return cluster.configure({});
     },
     phoebe: up,
