@@ -18,6 +18,10 @@ overridesForOneRun:
   - check/kernel-arguments/w1
   - check/custom-image/w1
   - check/image-drift/w1
+  - check/dhcp-lease
+  - check/key-in-use/c1
+  - check/behind-checkout
+  - check/follows
   - longhorn/VolumesAvailable=1
   - node/w1/kubelet
   - skip/lease/w1
@@ -137,6 +141,22 @@ stackFiles:
         - check/rebuild-chart/web/shop
         - check/rebuild-kinds/web/shop
         - check/rebuild-capabilities/web/shop
+        - check/unfinished-install/w1
+        - check/network-extension/w1
+        - check/all-nodes-tainted
+        - check/unchecked-storage/csi.example.org
+        - untested/no-room
+        - untested/no-image
+        - untested/refused
+        - untested/no-answer
+        - untested/pod-start
+        - untested/pod-network
+        - untested/cluster-dns
+      phoebe:follows: staging
+      phoebe:maintenance:
+        windows:
+          - { start: "0 2 * * 6", duration: 4h }
+          - { start: "30 22 * * 1-5", duration: 2h30m, timezone: Europe/Paris }
   - config:
       phoebe:clusterName: home
       phoebe:endpoint: https://[2001:db8::11]:6443
