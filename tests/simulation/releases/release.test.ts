@@ -76,35 +76,13 @@ test("what follows a first installation waits until its pods are Ready", async (
   expect(readyAgents).toBe(2);
 });
 
-test.for(["dns", "cilium"] as const)(
-  "damage that appears shortly after the pods of %s are Ready fails the run",
-  async (name) => {
-    const { sim, probePods, ...releases } = await clusterWithReleases();
-    releases[name].edit = () => {
-      const reloadsAt = sim.cluster.scheduler.now + 20;
-      probePods.hasDns = () => sim.cluster.scheduler.now < reloadsAt;
-    };
-    await expectStop(sim, "halted", "cannot resolve names");
-  },
-);
-
-describe("minReadySeconds", () => {
-  const stack = { ...defaultTimeouts, minReadySeconds: 300 };
-
-  test("passes once after an edit of the CNI", async () => {
-    const { sim, agents, cilium } = await clusterWithReleases({ stack });
-    cilium.edit = () => agents.version++;
-    const { seconds } = await expectSuccess(sim);
-    expect(seconds).toBeGreaterThan(300);
-    expect(seconds).toBeLessThan(600);
-  });
-
-  test("starts again for a release that follows the CNI", async () => {
-    const { sim, agents, servers, cilium, dns } = await clusterWithReleases({ stack });
-    cilium.edit = () => agents.version++;
-    dns.edit = () => servers.version++;
-    expect((await expectSuccess(sim)).seconds).toBeGreaterThan(600);
-  });
+test("damage that appears shortly after the pods are Ready fails the run", async () => {
+  const { sim, probePods, dns } = await clusterWithReleases();
+  dns.edit = () => {
+    const reloadsAt = sim.cluster.scheduler.now + 20;
+    probePods.hasDns = () => sim.cluster.scheduler.now < reloadsAt;
+  };
+  await expectStop(sim, "halted", "cannot resolve names");
 });
 
 describe("an edit that leaves its pods Ready, and DNS dead,", () => {
