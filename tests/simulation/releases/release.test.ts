@@ -85,6 +85,22 @@ test("damage that appears shortly after the pods are Ready fails the run", async
   await expectStop(sim, "halted", "cannot resolve names");
 });
 
+test.for([20, 45, 90])(
+  "a pod of the CNI outside the host's network that is Ready after %i s is still watched",
+  async (startSeconds) => {
+    const { sim, workloads, cilium } = await clusterWithReleases();
+    const relay = workloads.add("Deployment", "relay", { release: "cilium" });
+    sim.wait(700);
+    const { scheduler } = sim.cluster;
+    cilium.edit = () => {
+      const diesAt = scheduler.now + startSeconds + 20;
+      Object.assign(relay, { version: 2, startSeconds, failsOn: () => scheduler.now >= diesAt });
+      scheduler.after(startSeconds + 20, () => sim.cluster.reconcile());
+    };
+    await expectStop(sim, "release-not-ready", "relay");
+  },
+);
+
 describe("an edit that leaves its pods Ready, and DNS dead,", () => {
   async function afterTypo() {
     const cluster = await clusterWithReleases();
