@@ -1,6 +1,7 @@
 /** The lab on which one side of the comparison does its jobs. */
 import { cpSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
+import { expect } from "vitest";
 import { readStack, type Stack } from "../../../lib/config/load.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import { Lab, type LabNode, nodes, root, virtualIpPatch } from "../../e2e/lab.ts";
@@ -53,9 +54,12 @@ export class BenchCluster {
     for (const { name } of await this.lab.machines()) await this.lab.fault(name, "realistic-times");
   }
 
-  /** Declares one more worker, and starts its machine. */
-  declareWorker(): Promise<void> {
-    return this.configure({ nodes: nodesOf(this.#network, this.size.nodeCount + 1) });
+  /** Declares one more worker, and waits until its machine is in maintenance mode. */
+  async declareWorker(): Promise<void> {
+    const declared = nodesOf(this.#network, this.size.nodeCount + 1);
+    await this.configure({ nodes: declared });
+    const readStage = async () => (await this.lab.machine(declared.at(-1)?.hostname ?? "")).stage;
+    await expect.poll(readStage, { timeout: 90_000 }).toBe("maintenance");
   }
 
   /** Edits one of the lab's files. */
