@@ -67,7 +67,7 @@ export function findBlame(
  * Selects the regressions that a repair has to wait for, because one of its values may have caused
  * them. A node with a regression counts as named by the halt, because a killed run stores no halt.
  */
-export function findSignsOfHarm<T extends Condition & Pick<Regression, "unseen">>(
+export function findSignsOfHarm<T extends Condition & Pick<Regression, "unseen" | "unpassedOn">>(
   baseline: Baseline,
   regressions: readonly T[],
   change: ProposedChange,
@@ -86,7 +86,10 @@ export function findSignsOfHarm<T extends Condition & Pick<Regression, "unseen">
   const isOnBlamedNode = (regression: T) => placesOf(regression).some((it) => blamed.includes(it));
   // A machine that awaits its installation runs nothing, so it neither explains nor cures these.
   const isOfRunningNodes = (regression: T) =>
-    change.kind === "install" && (isProbe(regression) || regression.unseen);
+    change.kind === "install" &&
+    (isProbe(regression) ||
+      regression.unseen ||
+      regression.unpassedOn?.some((it) => blamed.includes(it)));
   return regressions.filter(
     (each) =>
       !isDamaged || isOnBlamedNode(each) || isOfRunningNodes(each) || uncured.includes(each),

@@ -75,6 +75,8 @@ export interface Regression extends Condition {
   readonly hostnames?: readonly string[];
   /** The nodes on which it has to pass again. By default, its own node if it points at the rollout. */
   readonly failedOn?: readonly string[];
+  /** For a workload: the nodes of an earlier failure, if it has not passed on any of them since. */
+  readonly unpassedOn?: readonly string[];
   /** Why an earlier failure stands although it cannot be seen now (open-tests.ts). */
   readonly unseen?: Unseen;
   /** For a workload: how many of its unavailable pods are not Ready. A decrease is progress. */

@@ -323,6 +323,14 @@ export function findUnseen(
   });
 }
 
+/** Lists the nodes on which a workload's failure would stand even if it worked everywhere else. */
+export function listUnpassedNodes(baseline: Baseline, health: ClusterHealth, workload: Workload) {
+  const fault = workloadCondition(workload);
+  const failure = findFailure(baseline, fault);
+  if (!failure || isCauseUndone(baseline, failure)) return [];
+  return whyUnseen(baseline, health, { ...failure, fault }, workload) ? failure.failedOn : [];
+}
+
 function describeSubject({ subject: { kind, name, part }, type }: KnownFault): string {
   if (type === "ChangeVerified") return "its change";
   return kind === "node" ? `the check ${part ?? type}` : [name, part].filter(Boolean).join(" ");

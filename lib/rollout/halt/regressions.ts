@@ -47,7 +47,7 @@ import {
   type Regression,
   workloadCondition,
 } from "./compared.ts";
-import { findFailure, findUnseen } from "./open-tests.ts";
+import { findFailure, findUnseen, listUnpassedNodes } from "./open-tests.ts";
 import {
   asRegression,
   excusedPodsOf,
@@ -77,9 +77,10 @@ export function findRegressions(
   const faults = findNewFaults(baseline, health, options.isLast);
   // At the end of a run, actions/release.ts judges the workloads of the changed releases.
   const releases = options.isLast ? [] : releasesIn(baseline);
-  const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) =>
-    asRegression(baseline, health, workload),
-  );
+  const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) => ({
+    ...asRegression(baseline, health, workload),
+    unpassedOn: listUnpassedNodes(baseline, health, workload),
+  }));
   const found = [...faults, ...workloads.map((each) => withPausedPlaces(baseline, health, each))];
   // What is gone only keeps its cause from spreading, and nothing spreads after the last change.
   const unseen = findUnseen(baseline, health, found).filter(

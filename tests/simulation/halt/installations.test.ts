@@ -1,9 +1,10 @@
 /** An installation is a change like any other, which is compared, blamed and reverted. */
 
 import { describe, expect, test } from "vitest";
+import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
 import { converge, expectFailed, expectStopped } from "../support/helpers.ts";
-import { has, having, storyCluster } from "../support/stories.ts";
+import { has, having, movePods, storyCluster } from "../support/stories.ts";
 
 function addLike(sim: Simulation, hostname: string, model: string): void {
   sim.addNode(hostname);
@@ -171,4 +172,24 @@ test("a replaced node waits while the halted node is paused", async () => {
   const sim = await haltedWithW2Replaced();
   sim.stack.node("w1").paused = true;
   expectStopped(await sim.up(), ["halted"]);
+});
+
+test("a replaced node waits although the failed pod has moved to it, and is down with it", async () => {
+  const sim = await storyCluster({ workers: 2 });
+  const failsOn = (machine: Machine) => has(machine, "network");
+  const shop = sim.cluster.workloads.add("Deployment", "shop", { on: ["w1"], failsOn });
+  sim.wait(60);
+  sim.stack.patch("network", "w1", "w2");
+  expectFailed(await sim.up(), ["halted"]);
+  sim.cordonByHand("c1");
+  movePods(sim, shop, "w1");
+  sim.uncordonByHand("c1");
+  sim.wipe("w2");
+  sim.stack.node("w2").generation++;
+  sim.wait(120);
+
+  expectStopped(await sim.up(), ["halted"]);
+  expect(having(sim, "network")).toEqual(["w1"]);
+  sim.stack.revert("network");
+  await converge(sim);
 });
