@@ -76,7 +76,10 @@ const suites: Record<string, Record<string, Stage>> = {
       tools: "clients",
     },
   },
-  bench: { bench: { command: vitest("bench"), tools: "lab" } },
+  bench: {
+    parts: { command: vitest("bench", "--exclude=**/jobs.test.ts"), tools: "lab" },
+    jobs: { command: vitest("bench", "jobs.test.ts"), tools: "lab" },
+  },
   quotes: {
     quotes: { command: vitest("integration", "docs/quotes", "--update"), tools: "clients" },
   },
