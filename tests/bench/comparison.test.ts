@@ -8,7 +8,7 @@ import { baselineFor } from "../../lib/rollout/halt/take-baseline.ts";
 import { readClusterHealth } from "../../lib/rollout/observe/cluster-health.ts";
 import { listItems } from "../../lib/rollout/observe/kubernetes.ts";
 import { Lab, nodes, root } from "../e2e/lab.ts";
-import { measureSeconds, median, report } from "./measure.ts";
+import { medianSeconds, report } from "./measure.ts";
 
 const count = 1000;
 
@@ -24,12 +24,6 @@ function deployment(index: number) {
       template: { metadata: { labels }, spec: { containers } },
     },
   };
-}
-
-async function medianSeconds(action: () => Promise<unknown>): Promise<number> {
-  const samples: number[] = [];
-  for (let round = 0; round < 5; round++) samples.push(await measureSeconds(action));
-  return median(samples);
 }
 
 test("a comparison with the baseline", async () => {
@@ -49,7 +43,7 @@ test("a comparison with the baseline", async () => {
     const health = await readClusterHealth(context, api, stack.nodes);
     findRegressions(baselineFor(undefined, health), health);
   };
-  const empty = await medianSeconds(compare);
+  const empty = await medianSeconds(5, compare);
 
   const path = "/apis/apps/v1/namespaces/default/deployments";
   await pMap(
@@ -60,8 +54,8 @@ test("a comparison with the baseline", async () => {
   while ((await listItems(api, "/api/v1/namespaces/default/pods")).length < count)
     await delay(5000);
 
-  const full = await medianSeconds(compare);
-  const kubectl = await medianSeconds(() =>
+  const full = await medianSeconds(5, compare);
+  const kubectl = await medianSeconds(5, () =>
     lab.kubectl("get", "deployments,pods", "--all-namespaces", "--output=json"),
   );
   report("a comparison of 2 nodes and the starter apps", `${empty.toFixed(2)} s`);

@@ -10,7 +10,7 @@ import { root } from "../e2e/lab.ts";
 import { BenchCluster, type Size } from "./jobs/cluster.ts";
 import { batchedUpgrade, bringUp, type Job, jobs } from "./jobs/jobs.ts";
 import { Script } from "./jobs/script.ts";
-import { compare, report, useInstalledProject } from "./measure.ts";
+import { medianSeconds, report, useInstalledProject } from "./measure.ts";
 
 const project = useInstalledProject();
 
@@ -53,23 +53,20 @@ async function timeJobs(column: Column, sides: readonly Side[] = ["phoebe", "scr
   }
 }
 
+const roundsOf = ({ onlyReads }: Job) => (onlyReads ? 3 : 1);
+
 const timers: Record<Side, (job: Job, cluster: BenchCluster) => Promise<number>> = {
   async phoebe(job, cluster) {
-    const seconds = await medianSeconds(job, () => job.phoebe(cluster));
+    const seconds = await medianSeconds(roundsOf(job), () => job.phoebe(cluster));
     if (!job.onlyReads) keepLog(`${titleOf(cluster.size)} ${job.name}`);
     if (job === bringUp) await cluster.lab.writeCredentials();
     return seconds;
   },
   async script(job, cluster) {
     const script = await Script.prepare(cluster);
-    return medianSeconds(job, () => job.script(script));
+    return medianSeconds(roundsOf(job), () => job.script(script));
   },
 };
-
-async function medianSeconds({ onlyReads }: Job, action: () => Promise<unknown>): Promise<number> {
-  const [seconds = 0] = await compare(onlyReads ? 3 : 1, [action]);
-  return seconds;
-}
 
 /** Copies the last run's log, whose timestamps show where the time has gone. */
 function keepLog(title: string): void {

@@ -47,6 +47,15 @@ export async function compare(
   return series.map(({ samples }) => median(samples));
 }
 
+/** Returns the median seconds of one action. */
+export async function medianSeconds(
+  rounds: number,
+  action: () => Promise<unknown>,
+): Promise<number> {
+  const [seconds = 0] = await compare(rounds, [action]);
+  return seconds;
+}
+
 /** Prints one row of the results. */
 export const report = (label: string, figure: string) =>
   process.stdout.write(`${label.padEnd(60)}${figure}\n`);

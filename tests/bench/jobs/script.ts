@@ -8,10 +8,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fetchChart, resolveChart } from "../../../lib/config/apps/charts.ts";
 import type { Release } from "../../../lib/config/apps/types.ts";
 import type { DeclaredNode, Stack } from "../../../lib/config/load.ts";
+import { isControlPlane } from "../../../lib/rollout/model/declared.ts";
 import type { Lab } from "../../e2e/lab.ts";
 import type { BenchCluster } from "./cluster.ts";
 
-const isControlPlane = ({ role }: DeclaredNode) => role === "controlplane";
 const on = ({ address }: DeclaredNode) => ["--nodes", address, "--endpoints", address];
 
 export class Script {
