@@ -39,7 +39,7 @@ interface LoadedStack {
   readonly note?: string;
   readonly warnings: readonly string[];
   /** Present with `--secrets`. */
-  readonly secrets?: "readable";
+  readonly secrets?: keyof typeof secretsResults;
   /** Present with `--rebuild`. */
   readonly rebuild?: Rebuild;
 }
@@ -47,6 +47,12 @@ interface LoadedStack {
 /** One entry of `stacks` in the output of `--json`. */
 type Validation = StackRef &
   (LoadedStack | { valid: false; error: string } | { valid: null; unchecked: string });
+
+const secretsResults = {
+  readable: "The secrets are readable and complete.",
+  partial:
+    "The cluster's own secrets are readable, but the apps' secrets could not all be checked.",
+};
 
 const rebuildVerdicts: Record<Rebuild["verdict"], Verdict> = {
   passes: true,
@@ -82,6 +88,7 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
     const { stack, warning }: { stack: Stack; warning?: string } = options.secrets
       ? { stack: await openSelectedStack(ref.name) }
       : await readStackOffline(ref);
+    const secrets = stack.unevaluated.length === 0 ? "readable" : "partial";
     const loaded: StackRef & LoadedStack = {
       ...ref,
       valid: true,
@@ -94,7 +101,7 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
         warnOfTrustdProxy(declareOffline(stack)),
         previousToolWarnings(projectRoot, ref.file, stack),
       ].flat(),
-      secrets: options.secrets ? "readable" : undefined,
+      secrets: options.secrets ? secrets : undefined,
     };
     if (options.rebuild) {
       const [rebuild, ofFactory] = await Promise.all([
@@ -127,7 +134,7 @@ function formatValidation(result: Validation): string {
     ...warnings.map(
       (warning) => `${forStream(style.warning("Warning:"))} ${warning.replaceAll("\n", "\n    ")}`,
     ),
-    ...(secrets ? ["The secrets are readable and complete."] : []),
+    ...(secrets ? [secretsResults[secrets]] : []),
     ...(rebuild ? [formatRebuild(rebuild)] : []),
   ].join("\n  ");
 }

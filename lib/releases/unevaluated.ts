@@ -87,10 +87,8 @@ export async function checkUnevaluated(
   const refusals = listByFile(needed).map(({ file, subject, cause }) =>
     refusal(
       { check: "unevaluated-app", subject },
-      `this run has to install what ${file} takes from Flux's files, but cannot evaluate it: ${cause}`,
-      edit(
-        `Correct those files. If the cluster no longer needs that part, remove it from ${file}.`,
-      ),
+      `this run has to install what ${file} declares, but cannot evaluate it: ${cause}`,
+      edit(`Correct that error. If the cluster no longer needs that part, remove it from ${file}.`),
     ),
   );
   const clashing = stack.unevaluated.filter(({ replaces }) => replaces);

@@ -63,7 +63,7 @@ export function describeUnevaluated(parts: readonly Unevaluated[]): string[] {
     ...parts.flatMap(({ causes }) => causes),
   ];
   return [
-    `${files}: Flux's files cannot be evaluated. A running cluster does not need them, but it ` +
-      `could not be rebuilt:\n${listFailures([...new Set(causes)])}`,
+    `${files}: cannot be evaluated. A running cluster is not affected, but it could not be ` +
+      `rebuilt:\n${listFailures([...new Set(causes)])}`,
   ];
 }

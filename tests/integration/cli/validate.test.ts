@@ -84,6 +84,23 @@ test("--secrets prints no secret, also with --rebuild and --json", async () => {
   for (const secret of privateValuesOf(bundle)) expect(stdout).not.toContain(secret);
 });
 
+test("--secrets does not call the secrets complete if one in Flux's files is unreadable", async () => {
+  const secret = { apiVersion: "v1", kind: "Secret", metadata: { name: "key", namespace: "a" } };
+  const { root, run } = cliProject({
+    "Pulumi.home.yaml": stackFile(mirrored),
+    "talsecret.yaml": stringify(await generateSecrets("v1.14")),
+    "apps/kube-system/cilium/release.yaml": undefined,
+    "apps/flux.yaml": "manifests: [bootstrap/key.yaml]",
+    "bootstrap/key.yaml": stringify({ ...secret, stringData: { key: "op://home/flux/key" } }),
+  });
+  chmodSync(join(root, "talsecret.yaml"), 0o600);
+  const { stdout } = await run("validate", "--secrets");
+  expect(stdout).toMatch(/OP_SERVICE_ACCOUNT_TOKEN.*could not all be checked/s);
+  expect(stdout).not.toContain("complete");
+  const { stacks } = JSON.parse((await run("validate", "--secrets", "--json")).stdout);
+  expect(stacks).toMatchObject([{ valid: true, secrets: "partial" }]);
+});
+
 test("validate warns of releases without a CNI, and needs no chart for that", async () => {
   const { exitCode, stdout } = await projectWithoutCni({ hasChart: false }).run("validate");
   expect(stdout).toContain("Warning: CNI: none is declared");
