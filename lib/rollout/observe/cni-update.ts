@@ -4,7 +4,8 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { controlPlaneTaint } from "../../machine-config/node-metadata.ts";
 import { type Controller, ownerOf } from "../health/workloads.ts";
-import { baselineConfigMap } from "./read-baseline.ts";
+import { releasesIn } from "../model/baseline.ts";
+import { readBaseline } from "./read-baseline.ts";
 import type { TemplateRevision } from "./release.ts";
 
 /** A DaemonSet that runs, and the control plane that it runs on. */
@@ -14,7 +15,7 @@ export interface RunningCni {
   readonly memberCount: number;
   /** Its pods on those Nodes. */
   readonly pods: readonly Pod[];
-  /** The pod templates that it has had, if a rollout is unfinished. */
+  /** The pod templates that it has had, if the unfinished rollout has changed it. */
   readonly revertibleTo: readonly unknown[];
 }
 
@@ -40,7 +41,7 @@ export async function readRunningCni(
     list<KubernetesNode>("/api/v1/nodes"),
     list<Pod>(`/api/v1/namespaces/${namespace}/pods`),
     list<TemplateRevision>(`${apps}/controllerrevisions`, true),
-    api.find(`${baselineConfigMap.collection}/${baselineConfigMap.name}`),
+    readBaseline(api),
   ]);
   const members = nodes
     .filter(({ metadata }) => controlPlaneTaint in (metadata.labels ?? {}))
@@ -48,12 +49,18 @@ export async function readRunningCni(
   const ownRevisions = revisions.filter(({ metadata }) =>
     metadata.ownerReferences?.some(({ uid }) => uid === live.metadata.uid),
   );
+  const annotations = live.metadata.annotations ?? {};
+  const releaseNamespace = annotations["meta.helm.sh/release-namespace"] ?? namespace;
+  const isChanged = [
+    `${releaseNamespace}/${annotations["meta.helm.sh/release-name"]}`,
+    `DaemonSet.apps/${namespace}/${name}`,
+  ].some((each) => releasesIn(baseline).includes(each));
   return {
     live,
     memberCount: members.length,
     pods: pods
       .filter((pod) => ownerOf(pod) === `DaemonSet/${namespace}/${name}`)
       .filter(({ spec }) => members.includes(spec.nodeName ?? "")),
-    revertibleTo: baseline ? ownRevisions.map(({ data }) => data?.spec?.template) : [],
+    revertibleTo: isChanged ? ownRevisions.map(({ data }) => data?.spec?.template) : [],
   };
 }

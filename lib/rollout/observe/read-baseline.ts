@@ -24,7 +24,9 @@ export const baselineConfigMap = {
  * @throws {ClientError} If the request fails.
  * @throws {UserError} If the baseline has a newer format, or is damaged.
  */
-export async function readBaseline(api: KubernetesClient): Promise<StoredBaseline | undefined> {
+export async function readBaseline(
+  api: Pick<KubernetesClient, "find" | "onUnreadable">,
+): Promise<StoredBaseline | undefined> {
   const { collection, name, key } = baselineConfigMap;
   const configMap = await api.find<ConfigMap>(`${collection}/${name}`);
   if (!configMap) return undefined;

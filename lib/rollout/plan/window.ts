@@ -37,9 +37,16 @@ export const disruptsPods = ({ effect }: ReleaseChange) =>
 export const listAppsInHand = (baseline: Baseline | undefined) =>
   hasHalted(baseline) ? releasesIn(baseline) : unfinishedReleasesIn(baseline);
 
-/** Whether the nodes go back to an earlier version, which never waits. */
-export const isDowngrade = ({ actions, kubernetesUpgrade }: NodeWork) =>
-  [...actions, kubernetesUpgrade ?? {}].some((each) => "isDowngrade" in each && each.isDowngrade);
+/** Whether nodes are only disrupted in order to go back to an earlier version, which never waits. */
+export function isDowngrade({ actions, kubernetesUpgrade }: NodeWork): boolean {
+  const downgraded = actions
+    .filter((action) => action.type === "upgrade" && action.isDowngrade)
+    .map(({ hostname }) => hostname);
+  const others = actions.filter((each) => disrupts(each) && !downgraded.includes(each.hostname));
+  if (!kubernetesUpgrade) return downgraded.length > 0 && others.length === 0;
+  // Another version of Kubernetes restarts services on every node, and reboots none.
+  return !!kubernetesUpgrade.isDowngrade && others.every((each) => impactOf(each) === "restart");
+}
 
 /** Lists the work that a CI job does not begin now. Undefined if there is none. */
 export function findWaiting(sources: PlanSources, changes: Changes): Waiting | undefined {

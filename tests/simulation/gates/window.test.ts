@@ -1,6 +1,7 @@
 /** The maintenance windows of a CI job. */
 import { expect, test } from "vitest";
 import { formatPlan } from "../../../lib/rollout/format/plan.ts";
+import { isDowngrade } from "../../../lib/rollout/plan/window.ts";
 import type { Simulation } from "../simulation.ts";
 import { converge, disruptionsOf, expectFailed, smallCluster } from "../support/helpers.ts";
 import { addReleases, declareChart } from "../support/releases.ts";
@@ -158,4 +159,13 @@ test("between two windows of a rollout, a live edit goes ahead", async () => {
   expect(await runOutside(sim)).toEqual([expect.stringMatching(/^applyConfig c1/)]);
   setWindow(sim, "open");
   expect(disruptionsOf(await converge(sim))).toEqual(["drain w2", "reboot w2"]);
+});
+
+test("the downgrade of one node does not let another node's reboot go ahead", async () => {
+  const sim = await smallCluster();
+  sim.stack.node("w1").talosVersion = "v1.14.0";
+  sim.stack.allow = ["downgrade/v1.14.1"];
+  expect(isDowngrade((await sim.preview()).work)).toBe(true);
+  sim.stack.patch("needsReboot", "c1");
+  expect(await runOutside(sim)).toEqual([]);
 });

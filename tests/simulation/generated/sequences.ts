@@ -10,6 +10,7 @@ import type { App } from "../model/pod.ts";
 import type { Setup, Simulation } from "../simulation.ts";
 import { oneRunNamesOf } from "../support/stops.ts";
 import { has, having, movePods, storyCluster } from "../support/stories.ts";
+import { bySerial, encrypted, key, on, userVolume } from "../support/volumes.ts";
 
 const workers = ["w1", "w2", "w3"];
 
@@ -50,6 +51,8 @@ export interface Sequence extends Setup {
   readonly wayOut: "undo" | "fix";
   /** Whether an unrelated edit of all nodes joins the undo or the fix. */
   readonly hasOtherEdit: boolean;
+  /** Whether w1 gets a volume by hand before that, whose passphrase no file has. */
+  readonly hasManualVolume: boolean;
 }
 
 const pick = fc.constantFrom;
@@ -69,6 +72,7 @@ export const sequences: fc.Arbitrary<Sequence> = fc.record({
   ),
   wayOut: pick("undo", "undo", "fix"),
   hasOtherEdit: fc.boolean(),
+  hasManualVolume: fc.boolean(),
 });
 
 /** Creates the cluster, before the edit. Its short timeout saves the polls of each halted run. */
@@ -136,6 +140,7 @@ async function getOut(sim: Simulation, story: Sequence): Promise<string> {
   )
     for (const hostname of workers) recover(sim, hostname);
 
+  if (story.hasManualVolume && sim.machine("w1").active) await keepManualVolume(sim);
   const first = story.wayOut === "fix" ? await runFix(sim) : await sim.up();
   // Nothing shows that a fix works for a pod that has left its node, or for a replaced node.
   const isUnseen = /has no pod there now|on a node that does not answer/.test(first.error);
@@ -148,6 +153,17 @@ async function getOut(sim: Simulation, story: Sequence): Promise<string> {
   sim.assert(sim.differences().length === 0, `success: ${sim.differences()}`);
   sim.assert(!sim.cluster.baseline, "clean: the baseline remains");
   return `after a sequence, ${story.wayOut === "undo" ? "undone" : "fixed"}`;
+}
+
+/** Adds a volume by hand. The oracle checks that a run keeps it, and the user then declares it. */
+async function keepManualVolume(sim: Simulation): Promise<void> {
+  const keys = encrypted([key.passphrase(0, "only on the node")]);
+  const volume = userVolume("manual", on(bySerial("disk-sdc")), keys);
+  sim.machine("w1").disks.add("sdc");
+  sim.drift("w1", volume);
+  sim.wait(30);
+  await sim.up();
+  sim.stack.patch(volume, "w1");
 }
 
 /**

@@ -529,6 +529,17 @@ describe("STATE", () => {
     expect(enrolledKeysOf(sim)).toHaveLength(2);
   });
 
+  test("gets no new key on Talos 1.13 because another setting is reverted", async () => {
+    const sim = await onOldTalos(legacy(nodeId));
+    declare(sim, legacy(nodeId), "sysctl");
+    sim.stack.node("w2").patches = ["crashKubelet"];
+    expectFailed(await sim.up(), ["rolled-back"]);
+
+    declare(sim, legacy(both));
+    sim.stack.node("w2").patches = [];
+    expectStopped(await sim.up(), { check: "volume-keys", message: "would not enroll" });
+  });
+
   test("gets a new key on Talos 1.13 only after its keys have moved into a document", async () => {
     const sim = await onOldTalos(legacy(nodeId));
     for (const patch of [legacy(both), state(both)]) {
