@@ -28,7 +28,7 @@ Before phoebe reboots a node, it waits for those of these checks that apply. If 
 | --- | --- |
 | \`lease\` | No other run is changing a node. |
 | \`baseline\` | The cluster is as healthy as it was when the rollout began. |
-| \`peers\` | No other node is unreachable, is NotReady, has failed verification, or has a failed API server. |
+| \`peers\` | No other node is unreachable, is NotReady, has failed verification, or has a failed API server. tuppr is idle. No node with a working CNI agent reboots while an update of that agent is moving or failing. |
 | \`etcd\` | All other etcd members are healthy. |
 | \`storage\` | Longhorn, Rook-Ceph and CloudNativePG are healthy. |
 | \`checks\` | [Your own health checks](../guides/health-checks.md) pass. |

@@ -11,10 +11,11 @@ import type { Context } from "../model/context.ts";
 import { declaredMetadataOf, hostnamesOf, nameOf } from "../model/declared.ts";
 import { newNodeHealth } from "../model/health-snapshot.ts";
 import { waitFor, waitUpTo } from "../model/wait.ts";
-import { findQuorumAwaitingTime, readLocalEtcd } from "../observe/etcd.ts";
+import { readLocalEtcd } from "../observe/etcd.ts";
 import { etcdSatisfies } from "../observe/etcd-rules.ts";
 import { hasRegistered } from "../observe/kubernetes.ts";
 import { hasJoined } from "../observe/observe.ts";
+import { findStoppedQuorum } from "../observe/outage.ts";
 import { findInKubernetes } from "../observe/read-node.ts";
 import type { Expectation } from "./check-node.ts";
 import { metadataToApply } from "./node-metadata.ts";
@@ -132,13 +133,13 @@ async function verifyOutsideCluster(context: Context, { target, change }: Attemp
 }
 
 /**
- * Whether a member has got the time, and cannot pass until the members that are repaired next have
- * got it too, because etcd has no quorum without them.
+ * Whether a repaired member runs again, and cannot pass until the members that are repaired next run
+ * too, because etcd has no quorum without them.
  */
 async function awaitsQuorum(context: Context, { target }: Attempt): Promise<boolean> {
   const { node, situation, otherRepairs } = target;
   if (situation !== "api-down" || !otherRepairs) return false;
-  const others = hostnamesOf(await findQuorumAwaitingTime(context)).filter(
+  const others = hostnamesOf(await findStoppedQuorum(context)).filter(
     (hostname) => hostname !== node.hostname,
   );
   if (!others.some((hostname) => otherRepairs.next.includes(hostname))) return false;
@@ -147,8 +148,8 @@ async function awaitsQuorum(context: Context, { target }: Attempt): Promise<bool
     const etcd = await readLocalEtcd(context, node);
     if (!etcdSatisfies(etcd, "is running")) throw new RetryableError(`its state is ${etcd.state}`);
   });
-  if (!hasStarted || (await findQuorumAwaitingTime(context)).length === 0) return false;
-  context.log(`${node.hostname} will be checked once the other members have the time too`);
+  if (!hasStarted || (await findStoppedQuorum(context)).length === 0) return false;
+  context.log(`${node.hostname} will be checked once the other members run too`);
   return true;
 }
 

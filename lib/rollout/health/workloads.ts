@@ -110,6 +110,7 @@ export interface Controller {
     readonly conditions?: readonly { type: string; message?: string }[];
     readonly desiredNumberScheduled?: number;
     readonly updatedNumberScheduled?: number;
+    readonly numberReady?: number;
     readonly numberMisscheduled?: number;
     /** The name of a StatefulSet's ControllerRevision that has its template. */
     readonly updateRevision?: string;

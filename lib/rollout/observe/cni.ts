@@ -3,6 +3,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isCniConfigPath } from "../../config/apps/cni.ts";
+import { agentStartSeconds } from "../health/cni-agents.ts";
 import {
   type Controller,
   ownerOf,
@@ -26,7 +27,7 @@ const mountsCniConfig = ({ spec }: Pick<Pod, "spec">) =>
  * counts if one of its pods exists and has that mount. An unprivileged user can create such a
  * DaemonSet, but Pod Security refuses its pods.
  */
-async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
+export async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
   const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
   const candidates = daemonSets.filter(({ spec }) => mountsCniConfig(spec.template));
   const isAdmitted = async ({ metadata: { namespace, name } }: DaemonSet) => {
@@ -42,9 +43,6 @@ async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
 
 /** Whether a CNI plugin is installed. Until then no Node can be Ready. */
 export const hasCni = async (api: KubernetesClient) => (await listCniDaemonSets(api)).length > 0;
-
-/** How long a pod of the CNI may take to become Ready, as after its node has booted. */
-const podStartSeconds = 180;
 
 export interface ObservedCni {
   /** Whether a CNI is installed, and works on every node that is switched on. */
@@ -80,7 +78,7 @@ export async function readCni(
     { compared, changed: [], now },
   ).filter(({ kind }) => kind === "DaemonSet");
   const isNew = ({ startingSince }: WorkloadPod) =>
-    startingSince !== undefined && now - startingSince < podStartSeconds;
+    startingSince !== undefined && now - startingSince < agentStartSeconds;
   const works = (workload: Workload) => workload.unavailable <= workload.pods.filter(isNew).length;
   const containers = daemonSets.flatMap(({ spec }) => spec.template.spec.containers);
   const owners = daemonSets.map(

@@ -8,14 +8,7 @@ import { type Condition, condition, type Fault, requestFailed } from "../model/c
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import {
-  awaitsTime,
-  type EtcdState,
-  etcdSatisfies,
-  etcdStateOf,
-  findMissingQuorum,
-  serviceIn,
-} from "./etcd-rules.ts";
+import { awaitsTime, type EtcdState, etcdSatisfies, etcdStateOf, serviceIn } from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>
@@ -90,12 +83,6 @@ export async function findMembersAwaitingTime({ talos, cluster }: ReadContext): 
     awaitsTime(serviceIn((await orUnknown(talos.services(address))) ?? [], "etcd"));
   const answers = await Promise.all(cluster.controlPlane.map(waits));
   return cluster.controlPlane.filter((_, index) => answers[index]);
-}
-
-/** Like `findMembersAwaitingTime`, but empty unless etcd has no quorum without those nodes. */
-export async function findQuorumAwaitingTime(context: ReadContext): Promise<NodeRef[]> {
-  const waiting = await findMembersAwaitingTime(context);
-  return findMissingQuorum(context.cluster.controlPlane, (node) => waiting.includes(node));
 }
 
 /**

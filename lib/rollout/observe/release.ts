@@ -140,7 +140,8 @@ async function listControllers(api: KubernetesClient, path: string): Promise<Wor
   return (await Promise.all(lists)).flat();
 }
 
-async function withPods(
+/** Adds their pods to workloads of one namespace. @throws {ClientError} If a request fails. */
+export async function withPods(
   api: KubernetesClient,
   namespace: string,
   workloads: readonly Workload[],

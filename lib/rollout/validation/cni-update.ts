@@ -11,6 +11,7 @@ import { fieldAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject } from "../../config/apps/types.ts";
 import { imagesOf } from "../../config/apps/workloads.ts";
 import { isMapping } from "../../util/values.ts";
+import { paceOf } from "../health/cni-agents.ts";
 import { type Controller, namespacedNameOf } from "../health/workloads.ts";
 import { type Finding, refusal } from "../model/finding.ts";
 import { isPodReady } from "../model/pods.ts";
@@ -82,19 +83,6 @@ function strategyAfter({ object, before }: ObjectUpdate, { spec }: Controller): 
       maxUnavailable: after((strategy) => strategy?.rollingUpdate?.maxUnavailable),
     },
   };
-}
-
-/** Returns on how many nodes an update works at once, and the field that says so. */
-function paceOf(strategy: Strategy, nodeCount: number) {
-  const { maxSurge = 0, maxUnavailable = 1 } = strategy?.rollingUpdate ?? {};
-  const countOf = (value: number | string) =>
-    String(value).endsWith("%")
-      ? Math.ceil((Number.parseInt(String(value), 10) * nodeCount) / 100)
-      : Number(value);
-  // A surging agent reprograms its host's network, although the old agent still runs there.
-  return countOf(maxSurge) > 0
-    ? { field: "maxSurge", value: maxSurge, count: countOf(maxSurge) }
-    : { field: "maxUnavailable", value: maxUnavailable, count: countOf(maxUnavailable) };
 }
 
 /** Whether an update makes Kubernetes replace pods, unless the strategy is `OnDelete`. */

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { readFacts, selectGates } from "../../../lib/rollout/gates/select.ts";
 import { repairScopeOf } from "../../../lib/rollout/model/skips.ts";
-import { areAllApiServersDown } from "../../../lib/rollout/observe/observe.ts";
+import { isApiDown } from "../../../lib/rollout/observe/outage.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { PatchName } from "../model/machine-config.ts";
 import { noAnswer } from "../model/process.ts";
@@ -80,7 +80,7 @@ test.each([
       if (third === "gives no answer") throw noAnswer;
       return third === "runs" ? "running" : "unknown";
     });
-    expect(await answerOf(sim, areAllApiServersDown)).toBe(expected);
+    expect(await answerOf(sim, isApiDown)).toBe(expected);
   },
 );
 
@@ -187,13 +187,11 @@ describe("when no API server answers", () => {
     await converge(sim, { allow: skipsWithoutApi("c1", "c2") });
   });
 
-  test("the runbook's steps repair a cluster on which an edit stopped every etcd", async () => {
+  test("one run repairs a cluster on which an edit stopped every etcd", async () => {
     const sim = await Simulation.running({ storage: "ceph" });
     for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "crashEtcd", "reboot");
     sim.wait(60);
-    const allow = skipsWithoutApi("c1", "c2", "c3");
-    expect((await sim.up({ allow })).outcome).toBe("failed");
-    await converge(sim, { allow: [...allow, "check/image-drift/c3"] });
+    await converge(sim);
   });
 
   test("a change that was killed during an outage is still checked", async () => {

@@ -39,6 +39,29 @@ export function addReleases(sim: Simulation) {
   return { agents, servers, versionOn };
 }
 
+/** Like `addReleases`, for a CNI that Flux updates. `roll` begins an update at one node. */
+export function addFluxCni(sim: Simulation) {
+  const { workloads } = sim.cluster;
+  const { agents, versionOn } = addReleases(sim);
+  sim.stack.releases = [];
+  agents.release = undefined;
+  const roll = (chart: Chart, firstHostname?: string) => {
+    sim.cluster.trace(`* Flux gives the CNI the chart ${chart}`);
+    const { maxUnavailable } = agents;
+    // Kubernetes picks the first node at random, and the model would always pick c1.
+    Object.assign(agents, { version: charts[chart], maxUnavailable: 0 });
+    const first = workloads.podsOf(agents).find((pod) => pod.machine?.hostname === firstHostname);
+    if (first) workloads.delete(first);
+    agents.maxUnavailable = maxUnavailable;
+    sim.cluster.reconcile();
+  };
+  const nodesWithoutAgent = () =>
+    workloads.pods.flatMap(({ app, isReady, machine }) =>
+      app === agents && !isReady ? (machine?.hostname ?? []) : [],
+    );
+  return { agents, versionOn, roll, nodesWithoutAgent };
+}
+
 /** Puts a version into a release's files, beside the release's `maxUnavailable`. */
 export function declareChart(
   { stack, cluster }: Simulation,
