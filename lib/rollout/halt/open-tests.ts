@@ -302,9 +302,7 @@ export function findUnseen(
   );
   return [...new Map(failures.map((each) => [each.key, each])).values()].flatMap((failure) => {
     const workload = workloads.get(failure.key);
-    const fault =
-      failure.fault ??
-      (workload && { ...asKnownFault(workloadCondition(workload)), count: failure.severity });
+    const { fault } = failure;
     const unseen = fault && whyUnseen(baseline, health, { ...failure, fault }, workload);
     if (!fault || !unseen || isCauseUndone(baseline, failure)) return [];
     const { failedOn } = failure;

@@ -14,7 +14,8 @@
  */
 
 import { mayComeFromOtherNode } from "../health/between-nodes.ts";
-import { mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "../health/faults.ts";
+import { severitiesOf, withoutAllowed, worseThan } from "../health/faults.ts";
+import { withAwaitedFaults, withNamedFailures } from "../health/older-rollouts.ts";
 import {
   hasFailed,
   isAvailable,
@@ -23,13 +24,7 @@ import {
   workloadIdOf,
   workloadsIn,
 } from "../health/workloads.ts";
-import {
-  awaitsConfig,
-  type Baseline,
-  changedNodesIn,
-  hasInstalled,
-  releasesIn,
-} from "../model/baseline.ts";
+import { type Baseline, changedNodesIn, hasInstalled, releasesIn } from "../model/baseline.ts";
 import {
   type Condition,
   conditionId,
@@ -70,11 +65,15 @@ export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice 
  *   waiting for its config.
  */
 export function findRegressions(
-  baseline: Baseline,
+  stored: Baseline,
   health: ClusterHealth,
   options: { readonly allow?: readonly string[]; readonly isLast?: boolean } = {},
 ): Regression[] {
-  const faults = findNewFaults(baseline, health, options.isLast);
+  const baseline = withNamedFailures(stored, health);
+  const faults = findNewFaults(
+    options.isLast ? baseline : withAwaitedFaults(baseline, health),
+    health,
+  );
   // At the end of a run, actions/release.ts judges the workloads of the changed releases.
   const releases = options.isLast ? [] : releasesIn(baseline);
   const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) => ({
@@ -101,7 +100,7 @@ function withPausedPlaces(
 }
 
 /** The regressions of the nodes, the control plane and storage. */
-function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false): Regression[] {
+function findNewFaults(baseline: Baseline, health: ClusterHealth): Regression[] {
   const compared = comparedNodes(baseline, health);
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
@@ -109,9 +108,7 @@ function findNewFaults(baseline: Baseline, health: ClusterHealth, isLast = false
     // A new node's own verification warns of its lesser faults, which its peers may have too.
     const isNew = hasInstalled(baseline, hostname) && !baseline.joined.includes(hostname);
     if (isNew && !isEssential(fault)) return false;
-    // Only for a rollout that was begun by version 0.8 or older.
-    const isExpected = !isLast && awaitsConfig(baseline, hostname) && mayAwaitConfig(fault);
-    return compared.includes(hostname) && !isExpected;
+    return compared.includes(hostname);
   };
   const lost = health.workloads.nodes.filter(
     ({ hostname }) => baseline.joined.includes(hostname) && !compared.includes(hostname),

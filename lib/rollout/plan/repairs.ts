@@ -22,7 +22,13 @@ import { isMinorDowngrade } from "../../util/versions.ts";
 import { findBlame } from "../halt/blame.ts";
 import { spreadsCause } from "../halt/halt.ts";
 import { findUndoneChange, replacedValuesOf } from "../halt/reverts.ts";
-import { haltedNodesIn, hasHalted, hasNewImage, hasUpgraded } from "../model/baseline.ts";
+import {
+  haltedNodesIn,
+  hasHalted,
+  hasNewImage,
+  hasUpgraded,
+  mayHaveStoppedUpgrade,
+} from "../model/baseline.ts";
 import { isFailing, mayFailToBoot, renderingFaultsIn } from "../model/conditions.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { hasRebooted, imageIdOf, isUnverified, pendingChangeOf } from "../model/node-state.ts";
@@ -191,10 +197,13 @@ function planRecovery(situation: Situation, config: string): Stage[] {
  * there may be no other way out.
  */
 function needsNewerApiServer(situation: Situation): boolean {
-  const { node, machine, kubeNode, observed, kubernetesLead } = situation;
+  const { node, machine, kubeNode, observed, baseline, kubernetesLead } = situation;
   const [active, declared] = [machine.active, node.machineConfig];
   if (!upgradesApiServer(active, declared) || raisesApiServerMinor(active, declared)) return false;
-  const holdsUpRun = isUnverified(kubeNode) || observed.api.state === "down";
+  const holdsUpRun =
+    isUnverified(kubeNode) ||
+    mayHaveStoppedUpgrade(baseline, node.hostname) ||
+    observed.api.state === "down";
   return holdsUpRun && kubernetesLead !== undefined && hasFailedApiServer(node, observed);
 }
 

@@ -120,6 +120,7 @@ export class Pod {
   nodeServers: readonly string[] = [];
   /** When `isReady` last changed, or else when it was created or scheduled. */
   changedAt: number;
+  readonly #createdAt: number;
   #readyAt = Infinity;
   #boots = 0;
   /** When it last failed its readiness probe. */
@@ -133,6 +134,7 @@ export class Pod {
     this.name = app.kind === "Pod" ? app.name : `${app.name}-${isNumbered ? index : `x${uid}`}`;
     this.version = revision.version;
     this.revision = revision;
+    this.#createdAt = now;
     this.changedAt = now;
   }
 
@@ -218,6 +220,7 @@ export class Pod {
         name: this.name,
         namespace: "apps",
         uid: this.uid,
+        creationTimestamp: timestamp(this.#createdAt),
         labels: this.labels,
         ownerReferences: kind === "Pod" ? undefined : [{ ...owner, controller: true }],
         deletionTimestamp: this.isTerminating ? timestamp(this.deletedAt + 30) : undefined,

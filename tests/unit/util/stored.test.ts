@@ -131,6 +131,38 @@ describe("a baseline of format 7", () => {
       }),
     );
   });
+
+  test("awaits the comparison of the node that a killed run has changed last", () => {
+    const killed = { ...halts.movablePod.baseline, regressions: {}, halt: undefined };
+    const verification = { kind: "verification", hostname: "w1" };
+    expect(openIn(killed)).toContainEqual(verification);
+    expect(openIn({ ...killed, passedBatch: "run-24/workers-1" })).not.toContainEqual(verification);
+  });
+
+  test.each([
+    [true, ["w2"]],
+    [undefined, []],
+  ])(
+    "with hasLostConnection %s, has an unchanged node that is not Ready fail on %j",
+    (hasLostConnection, failedOn) => {
+      expect(openIn({ ...halts.otherNodeNotReady.baseline, hasLostConnection })).toContainEqual(
+        expect.objectContaining({
+          fault: expect.objectContaining({ type: "NodeReady" }),
+          failedOn,
+        }),
+      );
+    },
+  );
+
+  test.each([
+    ["done if all members fail a probe", halts.kubernetes.baseline.regressions, "done"],
+    ["begun if nothing shows its end", {}, "begun"],
+  ])("has a Kubernetes upgrade that is %s", (_, regressions, state) => {
+    const stored = { ...halts.kubernetes.baseline, regressions };
+    const { manifests, open } = fromStored(formats.baseline, stored, place);
+    expect(manifests?.upgrade).toEqual({ from: "v1.35.1", to: "v1.35.2", state });
+    expect(open.some(({ kind }) => kind === "manifests")).toBe(state === "begun");
+  });
 });
 
 test("a step gets the default of each setting that an older version did not store", () => {
