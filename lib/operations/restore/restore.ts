@@ -11,11 +11,7 @@ import { waitsForTime } from "../../machine-config/next-boot.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { waitForReboot } from "../../rollout/actions/await-reboot.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
-import {
-  assertEmptyAndInstallable,
-  assertInstalled,
-  installNode,
-} from "../../rollout/actions/install.ts";
+import { assertEmptyAndInstallable } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
 import { runWatched } from "../../rollout/gates/watch-waits.ts";
 import { quoteFault } from "../../rollout/health/facts.ts";
@@ -45,14 +41,13 @@ import {
   assertNonePaused,
   listLosses,
   maintenanceAddressOf,
-  namesOn,
-  readFromAllNodes,
   saveEtcdData,
   savesEtcdData,
   sendWipe,
   type WipePlan,
   warnIfOnlyAtMaintenanceAddress,
 } from "../wipe.ts";
+import { installMembers, reportingFor } from "./install-members.ts";
 import {
   assertNoUndeclaredMembers,
   confirmQuorumLost,
@@ -485,25 +480,8 @@ async function emptyControlPlane(
       await awaitReboot(member);
     }
   }
-  const blank = members.filter(isBlank);
-  for (const { node, address } of blank) {
-    await installNode(reportingFor(context, node), node, node.machineConfig, {
-      type: "install",
-      disk: node.installDisk,
-      reinstall: false,
-      erases: namesOn(node, restore.eraseData),
-      maintenanceAddress: address,
-    });
-  }
-  const installed = blank.map(({ node }) => node);
-  await readFromAllNodes(context, installed, (node) => assertInstalled(context, node));
+  await installMembers(context, members.filter(isBlank), restore.eraseData);
 }
-
-/** Returns a context that attributes events to a node, without marking the node as finished. */
-const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
-  ...context,
-  report: (event) => context.report({ hostname, ...event }),
-});
 
 async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   const { snapshot, controlPlane, recordStore } = restore;

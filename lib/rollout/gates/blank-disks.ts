@@ -19,7 +19,7 @@ import type { ConfiguredNode } from "../observe/observe.ts";
 import { busyBoxImage } from "../probes/checks.ts";
 import { StopError } from "../stop/error.ts";
 import { repair } from "../stop/remedy.ts";
-import { withRemedies } from "../stop/stop.ts";
+import { type Stop, withRemedies } from "../stop/stop.ts";
 import { checkUnsignedData } from "../validation/install-data.ts";
 import { creatablePlacementsOn, createdAtBoot } from "../validation/volumes.ts";
 
@@ -42,11 +42,25 @@ export async function assertDisksBlank(
   const placements = isEdit
     ? creatablePlacementsOn(node, observedNode)
     : createdAtBoot(observedNode);
+  const stop = await findStopForUnsignedData(context, node, active, placements);
+  if (stop) throw new StopError(stop);
+}
+
+/**
+ * Reads the disks that look blank and that Talos may format for these volumes, unless the node's
+ * `eraseData` lists them. Returns a stop if such a disk holds data, or cannot be read.
+ */
+export async function findStopForUnsignedData(
+  context: Context,
+  node: NodeSpec,
+  active: string,
+  placements: readonly Placement[],
+): Promise<Stop | undefined> {
   const losses = await findUnsignedData(context, node, active, placements, node.eraseData);
   const refusals = checkUnsignedData(node, losses).filter(prevents);
-  if (refusals.length === 0) return;
+  if (refusals.length === 0) return undefined;
   const remedies = losses.some(({ isUnread }) => isUnread) ? [letNodePull] : [];
-  throw new StopError(withRemedies(refusedStopOf(node, refusals), remedies));
+  return withRemedies(refusedStopOf(node, refusals), remedies);
 }
 
 const letNodePull = repair(

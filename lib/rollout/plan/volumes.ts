@@ -2,13 +2,13 @@
 
 import { livePartOf } from "../../machine-config/impact.ts";
 import type { Leftover } from "../../machine-config/leftovers.ts";
-import { needsSystemDisk } from "../../machine-config/volume-layout.ts";
+import { isSystemVolume, needsSystemDisk } from "../../machine-config/volume-layout.ts";
 import { type Placement, targetsOf } from "../../machine-config/volume-placement.ts";
 import { encryptsState, mayLockState } from "../../machine-config/volumes.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, prevents } from "../model/finding.ts";
 import { type Format, reboots } from "../model/plan.ts";
-import { diskIdOf } from "../observe/data/install.ts";
+import { blankLookingDisksOf, diskIdOf } from "../observe/data/install.ts";
 import { describeDevice, type InstallDisks, systemDiskOf } from "../observe/install-disk.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
 import { editsStorage } from "../observe/volumes.ts";
@@ -34,6 +34,23 @@ function formatsOf(placements: readonly Placement[]): { formats?: Format[] } {
       }),
     }));
   return formats.length > 0 ? { formats } : {};
+}
+
+/**
+ * Returns an installation's field `laterVolumes`: the data volumes that may take a disk which only
+ * looks blank, unless the node's `eraseData` lists it. Talos can read a disk's bytes only after its
+ * first boot. A volume that competes with them for a disk waits too, so that the order stays.
+ */
+export function laterVolumesOf({ eraseData = [] }: NodeSpec, disks: InstallDisks | undefined) {
+  const ofData = (disks?.placements ?? []).filter(({ volume }) => !isSystemVolume(volume.id));
+  const disksOf = (placement: Placement) => targetsOf(placement).map(({ disk }) => disk);
+  const awaited = ofData
+    .filter((each) => blankLookingDisksOf([each]).some((it) => !eraseData.includes(diskIdOf(it))))
+    .flatMap(disksOf);
+  const laterVolumes = ofData
+    .filter((each) => disksOf(each).some((disk) => awaited.includes(disk)))
+    .map(({ volume }) => volume.id);
+  return laterVolumes.length > 0 ? { laterVolumes } : {};
 }
 
 /** Returns the `formats` of an installation, apart from those on the disk that it erases anyway. */

@@ -41,7 +41,8 @@ export const editedPlacementsOn = (
 
 /**
  * Lists the IDs of the edited volumes that need a reboot. Talos does not change a volume's device
- * until the next boot, and pods that started while a volume had failed keep an empty directory.
+ * until the next boot. And pods that started without a volume keep using its directory on
+ * EPHEMERAL. There may be such pods if the volume has failed, or if that directory has files.
  */
 export const volumesNeedingReboot = (
   node: Pick<NodeSpec, "machineConfig">,
@@ -49,7 +50,12 @@ export const volumesNeedingReboot = (
 ): string[] =>
   editedPlacementsOn(node, machine)
     .filter(({ outcome }) => outcome.type !== "kept")
-    .filter(({ status }) => status?.device !== undefined || status?.phase === "failed")
+    .filter(
+      ({ volume, status }) =>
+        status?.device !== undefined ||
+        status?.phase === "failed" ||
+        machine.details?.volumes?.declared.covered.some(({ id }) => id === volume.id),
+    )
     .map(({ volume }) => volume.id);
 
 /** Places the volumes that a change of a running node may cause Talos to create. */

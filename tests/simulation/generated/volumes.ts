@@ -212,7 +212,10 @@ export async function prepareVolumes(story: VolumeStory): Promise<Simulation> {
   const setup = { ...story, patches: patchesOf({ volumes: {}, keys }), isGenerated: true };
   const sim = isBringUp ? new Simulation(setup) : await Simulation.running(setup);
   for (const [index, { disks }] of sim.cluster.machines.entries()) {
-    disks.add("sdc", { holds: thirdDisks[index % thirdDisks.length] });
+    const holds = thirdDisks[index % thirdDisks.length];
+    // In every second story, a disk that is used as a whole has no signature.
+    const isRaw = holds === "filesystem" && story.seed % 2 === 1;
+    disks.add("sdc", { holds, ...(isRaw && { format: "raw" }) });
     disks.add("sdd", { size: "128GiB" });
   }
   return sim;

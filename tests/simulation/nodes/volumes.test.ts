@@ -380,7 +380,7 @@ describe("an existing volume", () => {
     const { sim } = await withVolumes(asDirectory);
     declare(sim);
     await converge(sim);
-    declare(sim, whole);
+    declare(sim, userVolume("data", wholeDisk(bySerial("disk-sdc"))));
     expectStopped(await sim.up(), { check: "disk-data", message: "over the files" });
     sim.stack.node("w1").eraseData = ["/var/mnt/data"];
     await converge(sim);
