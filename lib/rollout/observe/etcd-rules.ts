@@ -18,12 +18,21 @@ import type { NodeRef } from "../model/declared.ts";
  * - `joining`: its disk is mounted. If that is empty, the node waits for a cluster or a bootstrap.
  * - `starting`: its disk is mounted, and it belongs to a cluster, but its process does not run now.
  * - `waiting for the time`: Talos does not start it until the clock is synchronized.
+ * - `waiting for a retry`: it has failed before its process ran, for example to pull its image. Since
+ *   1.15, Talos tries again every minute.
  * - `running`: its process runs.
- * - `stopped`: its process has ended, or it has left the cluster.
+ * - `stopped`: Talos does not start it again, or it has left the cluster.
  * - `skipped`: Talos has not tried to start it.
  */
 export type EtcdState =
-  "not ready" | "joining" | "starting" | "waiting for the time" | "running" | "stopped" | "skipped";
+  | "not ready"
+  | "joining"
+  | "starting"
+  | "waiting for the time"
+  | "waiting for a retry"
+  | "running"
+  | "stopped"
+  | "skipped";
 
 /** Whether the state or the error that Talos reports for a service is a wait for the time. */
 export const mentionsTimeSync = (text = "") => /Waiting for .*time sync/.test(text);
@@ -32,27 +41,34 @@ export const mentionsTimeSync = (text = "") => /Waiting for .*time sync/.test(te
 export const awaitsTime = ({ state, lastEvent }: Service) =>
   state === "Waiting" && mentionsTimeSync(lastEvent);
 
+const statesWithoutMembership: Record<string, EtcdState> = {
+  Preparing: "joining",
+  Failed: "stopped",
+  Finished: "stopped",
+  Skipped: "skipped",
+};
+
 /**
  * Decides the state from Talos's service, and from the membership that Talos reports since 1.15.
  * That Talos has no service until the node is a member. An older Talos joins in the service's state
  * `Preparing`.
+ *
+ * @see `startIfFailed` in https://github.com/siderolabs/talos/blob/v1.15.0/internal/app/machined/pkg/controllers/etcd/service.go
  */
 export function etcdStateOf(service: Service, membership?: EtcdMembership): EtcdState {
   const { state } = service;
   if (state === "Running") return "running";
   if (awaitsTime(service)) return "waiting for the time";
-  const hasEnded = state === "Failed" || state === "Finished";
   switch (membership?.phase) {
     case undefined:
-      if (hasEnded) return "stopped";
-      if (state === "Skipped") return "skipped";
-      return state === "Preparing" ? "joining" : "not ready";
+      return statesWithoutMembership[state] ?? "not ready";
     case "joining":
       return membership.memberID ? "starting" : "joining";
     case "learner":
     case "member":
     case "leaving":
-      return hasEnded ? "stopped" : "starting";
+      if (state === "Failed") return "waiting for a retry";
+      return state === "Finished" ? "stopped" : "starting";
     case "left":
       return "stopped";
     default:
@@ -71,7 +87,7 @@ const statesByRule = {
    * rule accepts an etcd that cannot start, because a broken node must be resettable. A wrong "yes"
    * only costs a copy of data that the user has agreed to erase.
    */
-  "empty means nothing to save": ["joining", "starting", "stopped"],
+  "empty means nothing to save": ["joining", "starting", "waiting for a retry", "stopped"],
   /**
    * `restore` may assume that etcd will not start, and wipe its data. An etcd with data in any
    * other state may be about to start, and may regain quorum.
@@ -80,9 +96,10 @@ const statesByRule = {
   /**
    * The member adds nothing to the quorum, so its node may be repaired even if other members are
    * unhealthy. This is not the opposite of "is running": the quorum may need an etcd that is still
-   * starting. One that waits for the time may wait for ever, and a new config may be its only cure.
+   * starting. One that waits for the time or for a retry may wait for ever, and a new config may be
+   * its only cure.
    */
-  "is out of the quorum": ["stopped", "skipped", "waiting for the time"],
+  "is out of the quorum": ["stopped", "skipped", "waiting for the time", "waiting for a retry"],
   /**
    * etcd can be asked for its members and its leader. Talos's health check is not required, because
    * it fails without quorum, and lags and flaps under load.

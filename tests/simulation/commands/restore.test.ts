@@ -334,6 +334,30 @@ describe("restore changes nothing", () => {
   });
 });
 
+describe("on Talos 1.15, with two of three members down", () => {
+  async function clusterWith(cause: "image" | "damaged"): Promise<Simulation> {
+    const sim = await Simulation.running({ workers: 1, stack: { talosVersion: "v1.15.0" } });
+    for (const hostname of ["c1", "c2"]) sim.machine(hostname).etcdDownCause = cause;
+    return sim;
+  }
+
+  test("restore wipes nothing while Talos retries the pull of etcd's image", async () => {
+    const sim = await clusterWith("image");
+    for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
+    declineConsent(sim);
+    expectStopped(await sim.restore(), ["etcd-data-unknown", "waiting for a retry"]);
+    sim.heal();
+    sim.wait(60);
+    expect(sim.cluster.hasQuorum).toBe(true);
+  });
+
+  test("restore replaces members that keep exiting", async () => {
+    const sim = await clusterWith("damaged");
+    for (const hostname of ["c1", "c2"]) sim.injectUntil(`reset ${hostname}`, "etcdDown", hostname);
+    await expectRestored(sim);
+  });
+});
+
 describe("restore does not ask for consent", () => {
   test("if quorum returns while it is watched", async () => {
     const sim = await Simulation.running({ stack: { nodeTimeoutSeconds: 600 } });

@@ -52,6 +52,7 @@ export const etcdErrors = {
   diskFull: "failed to save Raft hard state and entries: no space left on device",
   clock: "Waiting for time sync",
   other: "listen tcp 0.0.0.0:2380: bind: address already in use",
+  image: "Failed to run pre stage: failed to pull image",
 };
 
 /** Identifies a Talos image. */

@@ -146,9 +146,21 @@ function extensionStartOf({ crashingExtension, bootedAt }: Machine, now: number)
 const awaitsTime = ({ faults, etcdDownCause, time }: Machine) =>
   time.isAwaited || (faults.has("etcdDown") && etcdDownCause === "clock");
 
-function etcdStateOf({ etcd, etcdData, faults, etcdConfig }: Machine): string {
+/**
+ * Whether the fault `etcdDown` shows as a process that keeps exiting. On Talos 1.15, the state
+ * `Failed` only means that the process has not run, and Talos tries again until the fault has ended.
+ */
+const keepsExiting = (machine: Machine) =>
+  machine.faults.has("etcdDown") &&
+  machine.hasEtcdControllers &&
+  machine.runsServices &&
+  !!machine.etcdData &&
+  !["clock", "image"].includes(machine.etcdDownCause);
+
+function etcdStateOf(machine: Machine): string {
+  const { etcd, etcdData, faults, etcdConfig } = machine;
   if (etcd.value) return "Running";
-  if (faults.has("etcdDown")) return "Failed";
+  if (faults.has("etcdDown")) return keepsExiting(machine) ? "Waiting" : "Failed";
   // A crashing service waits for its next restart.
   return etcdData && etcdConfig?.breaks.etcd ? "Waiting" : "Preparing";
 }
@@ -180,19 +192,15 @@ export function apiServerStateOf({ staticPodConfig, etcd }: Machine): ApiServerS
     : "down";
 }
 
-/** The components that cannot start with a machine's config. */
-export function failuresOf({
-  bootConfig,
-  reconciledConfig,
-  staticPodConfig,
-  etcdData,
-  etcdConfig,
-}: Machine): ComponentError[] {
+/** The components that cannot start with a machine's config, and an etcd that keeps exiting. */
+export function failuresOf(machine: Machine): ComponentError[] {
+  const { bootConfig, reconciledConfig, staticPodConfig, etcdData, etcdConfig } = machine;
   const failure = (component: string, error: string) => ({ component, error });
   const unknownFlag = "unknown flag: --unknown-flag";
   return [
     bootConfig?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
     etcdData && etcdConfig?.breaks.etcd && failure("etcd", unknownFlag),
+    keepsExiting(machine) && failure("etcd", etcdErrors[machine.etcdDownCause]),
     reconciledConfig.value?.breaks.kubelet && failure("kubelet", unknownFlag),
     staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag),
   ].filter((found) => typeof found === "object");
@@ -206,6 +214,7 @@ export function errorsOf(machine: Machine): ComponentError[] {
     machine.time.isAwaited && { component: "kubelet", error: `Waiting: ${etcdErrors.clock}` },
     faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
     isControlPlane &&
+      !keepsExiting(machine) &&
       faults.has("etcdDown") && { component: "etcd", error: etcdErrors[machine.etcdDownCause] },
   ].filter((found) => found !== false);
   return [...failuresOf(machine), ...diagnosticsOf(machine), ...(runsServices ? injected : [])];

@@ -20,6 +20,7 @@ function rulesMetBy(service: string, membership?: EtcdMembership) {
 
 const empty: EtcdRule[] = ["empty means no data", "empty means nothing to save"];
 const mounted: EtcdRule[] = ["empty means nothing to save"];
+const retried: EtcdRule[] = ["empty means nothing to save", "is out of the quorum"];
 const ended: EtcdRule[] = ["empty means nothing to save", "has ended", "is out of the quorum"];
 
 test.each<[string, EtcdRule[]]>([
@@ -49,7 +50,12 @@ test.each<[EtcdMembership, string, EtcdRule[]]>([
   [{ phase: "member" }, "Preparing", mounted],
   [{ phase: "member" }, "Waiting", mounted],
   [{ phase: "member" }, "Running", ["is running"]],
-  [{ phase: "member" }, "Failed", ended],
+  // Talos starts a failed etcd again every minute, but not one that it has stopped.
+  [{ phase: "learner", memberID: "1" }, "Failed", retried],
+  [{ phase: "member" }, "Failed", retried],
+  [{ phase: "leaving" }, "Failed", retried],
+  [{ phase: "member" }, "Finished", ended],
+  [{ phase: "left" }, "Failed", ended],
   [{ phase: "leaving" }, "Stopping", mounted],
   [{ phase: "left" }, "Finished", ended],
   [{ phase: "of a later Talos" }, "Preparing", []],
