@@ -1,4 +1,5 @@
-// Prints the feature gate values and component flags that Kubernetes accepts, one per line.
+// Prints the feature gate values, component flags, admission plugins and API versions that
+// Kubernetes accepts, one per line.
 // generate-removed.ts runs it in the Go module of each Kubernetes version.
 package main
 
@@ -13,6 +14,8 @@ import (
 	manager "k8s.io/kubernetes/cmd/kube-controller-manager/app/options"
 	scheduler "k8s.io/kubernetes/cmd/kube-scheduler/app/options"
 	kubelet "k8s.io/kubernetes/cmd/kubelet/app/options"
+	"k8s.io/kubernetes/pkg/api/legacyscheme"
+	_ "k8s.io/kubernetes/pkg/controlplane" // Registers the API versions.
 )
 
 func main() {
@@ -39,7 +42,18 @@ func main() {
 	kubelet.AddKubeletConfigFlags(kubeletFlags, kubeletConfig)
 	kubelet.AddGlobalFlags(kubeletFlags)
 
-	apiserverFlags := apiserver.NewServerRunOptions().Flags()
+	apiserverOptions := apiserver.NewServerRunOptions()
+
+	for _, plugin := range apiserverOptions.Admission.GenericAdmission.Plugins.Registered() {
+		fmt.Println("the admission plugin", plugin)
+	}
+
+	// --runtime-config accepts every registered version, including those that are no longer served.
+	for _, version := range legacyscheme.Scheme.PrioritizedVersionsAllGroups() {
+		fmt.Println("the API version", version)
+	}
+
+	apiserverFlags := apiserverOptions.Flags()
 	managerFlags := managerOptions.Flags(nil, nil, nil)
 
 	for component, sets := range map[string]map[string]*pflag.FlagSet{

@@ -23,7 +23,7 @@ function runGo(module: string, ...args: string[]): string {
   return execaSync("go", args, { cwd: module, env: { GOWORK: "off" }, stderr: "inherit" }).stdout;
 }
 
-/** Lists the accepted feature gate values and flags. */
+/** Lists the accepted feature gate values, flags, admission plugins and API versions. */
 function listSettings(module: string): string[] {
   const program = join(root, "scripts/generate-removed.go");
   return runGo(module, "run", "-trimpath", "-buildvcs=false", program).split("\n").sort();

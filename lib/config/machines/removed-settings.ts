@@ -1,11 +1,12 @@
 /**
- * Finds feature gates, flags and APIs that the declared Kubernetes version has removed. They are
- * extracted from Kubernetes itself, because manual lists miss many.
+ * Finds feature gates, flags, admission plugins and APIs that the declared Kubernetes version has
+ * removed. They are extracted from Kubernetes itself, because manual lists miss many.
  */
 
-import { pathsOf } from "../../machine-config/lookup.ts";
-import { documentsIn } from "../../machine-config/parse.ts";
-import { valueAtPath } from "../../machine-config/read.ts";
+import {
+  listVersionedSettings,
+  type VersionedSetting,
+} from "../../machine-config/versioned-settings.ts";
 import { assertNoProblems, ConfigError, type Problem } from "../../util/config-error.ts";
 import { minorOf } from "../../util/versions.ts";
 import type { KubernetesObject } from "../apps/types.ts";
@@ -15,35 +16,27 @@ import table from "./removed.json" with { type: "json" };
 
 /**
  * What each Kubernetes minor version removed. `npm run generate:removed` updates the table.
- * A key is a feature gate value (`SidecarContainers=true`), a flag (`kubelet --containerd`) or an
- * API (`networking.k8s.io/v1beta1 ServiceCIDR`). Its value is the replacing apiVersion, if any.
+ * A key is the name of a {@link VersionedSetting}, or an API, such as
+ * `networking.k8s.io/v1beta1 ServiceCIDR`. Its value is the replacing apiVersion, if any.
  */
 const removedByMinor: Record<string, Record<string, string | null>> = table;
 
-/** Returns the minor version, up to `kubernetesVersion`, that removed a gate, flag or API. */
+/** Returns the minor version, up to `kubernetesVersion`, that removed a setting or an API. */
 const removedIn = (name: string, kubernetesVersion: string) =>
   Object.keys(removedByMinor).find(
     (minor) =>
       name in (removedByMinor[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
   );
 
-/** Returns the bare name of a flag or feature gate, as it appears in a patch. */
-const bareNameOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
+/** Returns the bare name of a setting, as it appears in a patch. */
+const bareNameOf = (setting: string) => setting.replace(/^.* --|^the .* |=.*$/g, "");
 const removedKeys = [
   ...new Set(Object.values(removedByMinor).flatMap((names) => Object.keys(names).map(bareNameOf))),
 ];
 
-/** The settings that hold flags or feature gates, and the component of each. */
-const flagSettings = [
-  ["apiServerFlags", "kube-apiserver"],
-  ["controllerManagerFlags", "kube-controller-manager"],
-  ["schedulerFlags", "kube-scheduler"],
-  ["kubeletFlags", "kubelet"],
-  ["kubeletFeatureGates", "kubelet"],
-] as const;
-
 /**
- * Checks machine configs for removed flags and feature gates. Both maps are keyed by hostname.
+ * Checks machine configs for removed settings of the Kubernetes components. Both maps are keyed by
+ * hostname.
  *
  * @throws {ConfigError} Names each setting and the patch that contains it.
  */
@@ -56,11 +49,11 @@ export function checkRemovedSettings(
   for (const [hostname, config] of configs) {
     // Parsing is slow, and most configs mention no removed setting.
     if (!removedKeys.some((key) => config.includes(key))) continue;
-    for (const { path, component, name } of settingsIn(config)) {
-      const minor = removedIn(name, kubernetesVersion);
+    for (const setting of listVersionedSettings(config)) {
+      const { path, component, name } = setting;
+      const minor = removedIn(name, versionThatDecides(setting, kubernetesVersion));
       if (!minor) continue;
-      const file =
-        findPatch(bareNameOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
+      const file = findPatch(name, patches.get(hostname)) ?? `the machine config of ${hostname}`;
       const detail =
         `Kubernetes ${minor} no longer accepts ${name}: ` +
         `remove it, or ${component} does not start`;
@@ -70,32 +63,20 @@ export function checkRemovedSettings(
   assertNoProblems(withCheckName("removed-setting", `Kubernetes ${kubernetesVersion}`), problems);
 }
 
-/** Returns the file of the last patch that sets a key outside a comment. */
-function findPatch(key: string, patches: readonly Patch[] = []): string | undefined {
-  const assignment = new RegExp(`^[^#\\n]*\\b${key}["']?\\s*[:=]`, "m");
-  return patches.findLast(({ text }) => assignment.test(text))?.file;
+/** A feature gate that still exists is locked only if it was in the version that is emulated. */
+function versionThatDecides({ name, emulated }: VersionedSetting, declared: string): string {
+  const isGone = [true, false].every((value) =>
+    removedIn(`${bareNameOf(name)}=${value}`, declared),
+  );
+  return emulated && !isGone ? emulated : declared;
 }
 
-/** Kubernetes trims a gate's name and value, and reads the value with Go's `strconv.ParseBool`. */
-function normalizeGate(gate: string): string {
-  const [name = "", value = ""] = gate.split("=").map((part) => part.trim());
-  return `${name}=${/^(1|t|true)$/i.test(value)}`;
-}
-
-/** Lists a machine config's flags and feature gates. `name` has the format of the table's keys. */
-function settingsIn(config: string): { path: string; component: string; name: string }[] {
-  const documents = documentsIn(config);
-  const places = flagSettings.flatMap(([setting, component]) =>
-    pathsOf(setting).map((path) => ({ setting, component, path })),
-  );
-  return places.flatMap(({ setting, component, path }) =>
-    Object.entries(valueAtPath(documents, path) ?? {}).flatMap(([key, value]) => {
-      if (setting === "kubeletFeatureGates") return [{ path, component, name: `${key}=${value}` }];
-      const gates = key === "feature-gates" ? String(value).split(",").map(normalizeGate) : [];
-      const names = [`${component} --${key}`, ...gates];
-      return names.map((name) => ({ path: `${path}.${key}`, component, name }));
-    }),
-  );
+/** Returns the file of the last patch that has a setting outside a comment. */
+function findPatch(name: string, patches: readonly Patch[] = []): string | undefined {
+  // A flag's name can be an ordinary word, so it only counts where it gets a value.
+  const end = name.includes(" --") ? `["']?\\s*[:=]` : "\\b";
+  const mention = new RegExp(`^[^#\\n]*\\b${RegExp.escape(bareNameOf(name))}${end}`, "m");
+  return patches.findLast(({ text }) => mention.test(text))?.file;
 }
 
 /** Lists the APIs that one minor version, such as `1.37`, has removed. */
