@@ -74,6 +74,7 @@ export function assertProtected({ machines = {} }: ProgramArgs, read: Protection
         `phoebe cannot see whether the machine of ${hostname} is protected. Create that ` +
           "resource, and any parent of it, after await loadStack().",
       );
+    if (protection.bypass) throw unprotectedError(hostname, protection.bypass);
     if (protection.isExternal) continue;
     if (!protection.isProtected) throw unprotectedError(hostname);
     if (owners.has(resource))

@@ -16,7 +16,7 @@ import {
   withProgramValues,
 } from "../../lib/config/from-program.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
-import { recordIn } from "../../lib/config/pulumi-state.ts";
+import { recordIn, type StateResource } from "../../lib/config/pulumi-state.ts";
 import type { Settings } from "../../lib/config/settings.ts";
 import {
   describeNeeded,
@@ -43,6 +43,8 @@ import { readOwnState } from "./state.ts";
 /** What Pulumi's state says about the machines when the program starts. */
 export interface LastMachines {
   readonly known: readonly KnownMachine[];
+  /** All resources, which include any machine that the program passes for the first time. */
+  readonly resources: readonly StateResource[];
   /** The recorded values that still hold: those of machines that this run cannot replace. */
   readonly values: ProgramValues;
 }
@@ -57,14 +59,15 @@ export async function readLastMachines(settings: Settings): Promise<LastMachines
   if (state instanceof UserError) {
     if (usesProgram(settings)) throw state;
     // Most stacks have no machines. If this one has, Pulumi itself still protects them.
-    return { known: [], values: { addresses: new Map() } };
+    return { known: [], resources: [], values: { addresses: new Map() } };
   }
   const known = listKnownMachines(state);
   const machines = known.filter(({ custody }) => custody !== "unprotected");
   const endpoint = recordIn(state, machinesRecord)?.endpoint;
   const values = valuesIn({ machines, endpoint });
   // Outdated values must not stop the run in which the program passes better ones.
-  return { known, values: findConflict(settings, values) ? { addresses: new Map() } : values };
+  const usable = findConflict(settings, values) ? { addresses: new Map() } : values;
+  return { known, resources: state.resources, values: usable };
 }
 
 /** Returns the error if the program's values conflict with each other, or with the stack file. */
@@ -94,7 +97,7 @@ export class StackMachines {
     const isKept = ({ hostname, custody }: KnownMachine) =>
       custody === "protected" && stack.nodes.some((node) => node.hostname === hostname);
     this.#kept = last.known.filter(isKept);
-    this.#protectionOf = watchProtection(this.#kept);
+    this.#protectionOf = watchProtection(this.#kept, last.resources);
   }
 
   /**

@@ -70,23 +70,32 @@ export function parsePulumiOptions(args: readonly string[]) {
   const options = {
     stack: { type: "string", short: "s" },
     message: { type: "string", short: "m" },
+    cwd: { type: "string", short: "C" },
   } as const;
-  const { values } = parseArgs({ args: [...args], options, strict: false });
-  const expectation = values["expect-no-changes"] ?? process.env.PULUMI_OPTION_EXPECT_NO_CHANGES;
-  const continuation =
-    values["continue-on-error"] ??
-    process.env.PULUMI_OPTION_CONTINUE_ON_ERROR ??
-    process.env.PULUMI_CONTINUE_ON_ERROR;
+  const { values, positionals } = parseArgs({ args: [...args], options, strict: false });
+  const { env } = process;
+  const command = positionals.find((word) => [...updates, ...otherOperations].includes(word));
   return {
     // Pulumi also accepts `-s=name`.
     stack: typeof values.stack === "string" ? values.stack.replace(/^=/, "") : undefined,
-    expectsNoChanges: isOn(expectation),
-    continuesOnError: isOn(continuation),
+    /** Whether the command is an update or its preview. A command that is unknown may be one. */
+    mayUpdate: !otherOperations.includes(command ?? ""),
+    expectsNoChanges: isOn(values["expect-no-changes"], env.PULUMI_OPTION_EXPECT_NO_CHANGES),
+    continuesOnError: isOn(
+      values["continue-on-error"],
+      env.PULUMI_OPTION_CONTINUE_ON_ERROR ?? env.PULUMI_CONTINUE_ON_ERROR,
+    ),
+    ignoresProtect: isOn(values["ignore-protect"], env.PULUMI_OPTION_IGNORE_PROTECT),
   };
 }
 
-/** Pulumi reads an option with `strconv.ParseBool` of Go. */
-const isOn = (value: unknown): boolean => /^(true|t|1)$/i.test(String(value));
+/** The commands that can run a program, with their aliases. Only an update replaces resources. */
+const updates = ["up", "update", "preview", "pre", "watch"];
+const otherOperations = ["destroy", "down", "dn", "refresh"];
+
+/** A flag overrides its variable. Only the flag, which Go's `strconv.ParseBool` reads, accepts `t`. */
+const isOn = (flag: string | boolean | undefined, variable = ""): boolean =>
+  flag === undefined ? /^(true|1)$/i.test(variable) : /^(true|t|1)$/i.test(String(flag));
 
 /**
  * Refuses `--continue-on-error`. Pulumi 3.279.0 can crash with it during a halt, which leaves the

@@ -3,10 +3,12 @@
 import { fromStored, type StoredFormat } from "../util/stored.ts";
 
 /** A resource in the output of `pulumi stack export`. */
-interface StateResource {
+export interface StateResource {
   readonly urn: string;
   readonly type: string;
   readonly id?: string;
+  /** The resource option `import` of its last update. It may have another format than `id`. */
+  readonly importID?: string;
   readonly inputs?: object;
   readonly outputs?: Readonly<Record<string, unknown>>;
   readonly protect?: boolean;

@@ -51,6 +51,37 @@ test.each([
   else expect(check).not.toThrow();
 });
 
+test.each([
+  ["up --ignore-protect --yes", undefined, true],
+  ["up --ignore-protect=T", undefined, true],
+  ["up --ignore-protect=false --ignore-protect", undefined, true],
+  ["up --ignore-protect", "false", true],
+  ["up", "TRUE", true],
+  ["up", "1", true],
+  ["up --ignore-protect=0", "true", false],
+  ["up -m --ignore-protect", undefined, false],
+  ["up", "false", false],
+  ["up", "t", false],
+  ["up", "", false],
+])("pulumi %s, with the variable %j, ignores protection: %s", (args, variable, expected) => {
+  vi.stubEnv("PULUMI_OPTION_IGNORE_PROTECT", variable);
+  expect(parsePulumiOptions(args.split(" ")).ignoresProtect).toBe(expected);
+});
+
+test.each([
+  ["update", true],
+  ["pre", true],
+  ["-C down -s destroy up", true],
+  ["up --config-file destroy", true],
+  ["", true],
+  ["destroy --run-program", false],
+  ["--color never -C up dn", false],
+  ["down -m up", false],
+  ["refresh --run-program", false],
+])("pulumi %s may be an update: %s", (args, expected) => {
+  expect(parsePulumiOptions(args.split(" ")).mayUpdate).toBe(expected);
+});
+
 test("no module builds a command while it is loaded, before the stack is known", () => {
   const script = `for (const file of fs.globSync("{cli,components,lib}/**/*.ts"))
     if (!file.endsWith("/main.ts")) await import("./" + file)`;

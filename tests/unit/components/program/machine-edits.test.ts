@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import type { ProgramArgs } from "../../../../components/machines.ts";
 import { readLastMachines, StackMachines } from "../../../../components/program/stack-machines.ts";
 import { readOwnState } from "../../../../components/program/state.ts";
+import { parsePulumiOptions, readPulumiOptions } from "../../../../lib/clients/pulumi-process.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { machinesRecord } from "../../../../lib/config/from-program.ts";
 import type { OpenedStack } from "../../../../lib/config/load.ts";
@@ -18,6 +19,7 @@ import {
 } from "../registrations.ts";
 
 vi.mock("../../../../components/program/state.ts");
+vi.mock("../../../../lib/clients/pulumi-process.ts", { spy: true });
 vi.mock("../../../../lib/operations/machine-release.ts", { spy: true });
 vi.mock("../../../../lib/operations/plan-stack.ts");
 
@@ -63,7 +65,11 @@ async function pass(settings: Settings, create: () => ProgramArgs) {
   return machines.settle(args);
 }
 
+const setCommand = (args: string) =>
+  vi.mocked(readPulumiOptions).mockReturnValue(parsePulumiOptions(args.split(" ")));
+
 beforeEach(async () => {
+  setCommand("up");
   const newResource = ({ inputs }: pulumi.runtime.MockResourceArgs) => ({
     id: inputs.givenId,
     state: inputs,
@@ -170,5 +176,81 @@ describe("an unprotected machine", () => {
       exposed.map((machine) => ({ ...machine, membership: "unknown" })),
     );
     await expect(guard(awaited)).rejects.toThrow("pulumi refresh --stack home --target 'urn:");
+  });
+});
+
+const passC1 = (opts?: pulumi.CustomResourceOptions) =>
+  pass(defaultSettings, () => ({ machines: { c1: { resource: new Server("c1-vm", opts) } } }));
+
+describe("--ignore-protect", () => {
+  test.each(["up", "preview"])("stops pulumi %s before it has any machine", async (command) => {
+    setCommand(`${command} --ignore-protect`);
+    record({ c1: undefined });
+    await expect(guard(defaultSettings)).rejects.toThrow("With --ignore-protect");
+  });
+
+  test("is refused for a machine that no run has recorded", async () => {
+    setCommand("up --ignore-protect");
+    await expect(passC1()).rejects.toThrow("With --ignore-protect");
+  });
+
+  test("is accepted without machines, and with those that the stack only reads", async () => {
+    setCommand("up --ignore-protect");
+    await expect(pass(defaultSettings, () => ({}))).resolves.toBeDefined();
+    await expect(passC1({ id: "42" })).resolves.toBeDefined();
+  });
+
+  test("is accepted by pulumi destroy", async () => {
+    setCommand("destroy --run-program --ignore-protect");
+    record({ c1: undefined });
+    await expect(passC1()).resolves.toBeDefined();
+  });
+});
+
+describe("a protected machine with the ID 100", () => {
+  function store(fields: object = {}, isRecorded = true): void {
+    const urn = urnOf("c1");
+    const inputs = { format: 1, machines: isRecorded ? [{ hostname: "c1", urn }] : [] };
+    const resources = [
+      { urn: "record", type: machinesRecord.type, inputs },
+      { urn, type, id: "100", protect: true, ...fields },
+    ];
+    vi.mocked(readOwnState).mockResolvedValue({ stack: "home", resources });
+  }
+
+  test.each<[string, object, pulumi.CustomResourceOptions, string]>([
+    ["is imported by another ID", {}, { import: "pve/100" }, "import of the machine of c1"],
+    ["is imported in another format", { importID: "pve/100" }, { import: "100" }, "not pve/100"],
+    ["is read by another ID", {}, { id: "101" }, "may not be 100"],
+    ["is read by an Output", {}, { id: pulumi.output("101") }, "may not be 100"],
+  ])("never reaches Pulumi's engine if it %s", async (_, fields, opts, message) => {
+    store(fields);
+    await guard(defaultSettings);
+    expect(() => new Server("c1-vm", opts)).toThrow(message);
+    expect(() => new Server("renamed", { ...opts, aliases: [{ name: "c1-vm" }] })).toThrow(message);
+    await awaitRegistrations();
+    expect(registrations.has("c1-vm")).toBe(false);
+  });
+
+  test("is refused with another import ID, even if no run has recorded it", async () => {
+    store({}, false);
+    await expect(passC1({ import: "pve/100" })).rejects.toThrow("import of the machine of c1");
+  });
+
+  test.each<[string, object, pulumi.CustomResourceOptions]>([
+    ["keeps its import ID", { importID: "pve/100" }, { import: "pve/100" }],
+    ["loses its import ID", { importID: "pve/100" }, {}],
+    ["is imported by its own ID", {}, { import: "100" }],
+    ["is read by its own ID", {}, { id: "100" }],
+    ["was only read so far", { external: true }, { import: "pve/100" }],
+  ])("is accepted if it %s", async (_, fields, opts) => {
+    store(fields);
+    await expect(passC1(opts)).resolves.toBeDefined();
+  });
+
+  test.each(["destroy", "refresh"])("is not imported again by pulumi %s", async (command) => {
+    setCommand(`${command} --run-program`);
+    store();
+    await expect(passC1({ import: "101" })).resolves.toBeDefined();
   });
 });
