@@ -33,7 +33,7 @@ type Bypass =
   | { readonly by: "ignore-protect" }
   | { readonly by: "import" | "get"; readonly storedId: string | undefined };
 
-/** Compares a resource's options with its protected predecessor in Pulumi's state, if it has one. */
+/** Compares a resource's options with its protected predecessor in the state, if it has one. */
 function findBypass(
   opts: pulumi.CustomResourceOptions,
   stored: StateResource | undefined,
@@ -108,9 +108,9 @@ function describeExposure(hostname: string, bypass: Bypass | undefined): string 
       );
     case "get":
       return (
-        `The program reads the machine of ${hostname} by an ID that may not be ${bypass.storedId}, ` +
-        "as in Pulumi's state. Pulumi would then delete that machine, although it is protected.\n" +
-        "Undo the edit, or pass that ID as a plain string."
+        `The program reads the machine of ${hostname} by an ID that may not be ` +
+        `${bypass.storedId}, as in Pulumi's state. Pulumi would then delete that machine, ` +
+        "although it is protected.\nUndo the edit, or pass that ID as a plain string."
       );
   }
 }

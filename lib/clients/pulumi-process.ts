@@ -93,7 +93,7 @@ export function parsePulumiOptions(args: readonly string[]) {
 const updates = ["up", "update", "preview", "pre", "watch"];
 const otherOperations = ["destroy", "down", "dn", "refresh"];
 
-/** A flag overrides its variable. Only the flag, which Go's `strconv.ParseBool` reads, accepts `t`. */
+/** A flag overrides its variable. Only the flag is read with Go's `strconv.ParseBool`. */
 const isOn = (flag: string | boolean | undefined, variable = ""): boolean =>
   flag === undefined ? /^(true|1)$/i.test(variable) : /^(true|t|1)$/i.test(String(flag));
 

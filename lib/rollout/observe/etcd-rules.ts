@@ -18,8 +18,8 @@ import type { NodeRef } from "../model/declared.ts";
  * - `joining`: its disk is mounted. If that is empty, the node waits for a cluster or a bootstrap.
  * - `starting`: its disk is mounted, and it belongs to a cluster, but its process does not run now.
  * - `waiting for the time`: Talos does not start it until the clock is synchronized.
- * - `waiting for a retry`: it has failed before its process ran, for example to pull its image. Since
- *   1.15, Talos tries again every minute.
+ * - `waiting for a retry`: it has failed before its process ran, for example to pull its image.
+ *   Since 1.15, Talos tries again every minute.
  * - `running`: its process runs.
  * - `stopped`: Talos does not start it again, or it has left the cluster.
  * - `skipped`: Talos has not tried to start it.

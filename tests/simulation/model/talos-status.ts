@@ -148,7 +148,7 @@ const awaitsTime = ({ faults, etcdDownCause, time }: Machine) =>
 
 /**
  * Whether the fault `etcdDown` shows as a process that keeps exiting. On Talos 1.15, the state
- * `Failed` only means that the process has not run, and Talos tries again until the fault has ended.
+ * `Failed` only means that the process has not run, and Talos tries again until the fault ends.
  */
 const keepsExiting = (machine: Machine) =>
   machine.faults.has("etcdDown") &&

@@ -29,6 +29,8 @@ async function endPreview(
     stack: undefined,
     expectsNoChanges,
     continuesOnError: false,
+    mayUpdate: true,
+    ignoresProtect: false,
   });
   const observed = {
     nodes: new Map([["c1", { state: "unreachable", reason: "timeout" } as const]]),
