@@ -1,5 +1,6 @@
 /** Installs the control plane nodes that a restore finds in maintenance mode. */
 
+import { hasVolume, wantedVolumesIn } from "../../machine-config/volume-layout.ts";
 import { assertInstalled, installNode } from "../../rollout/actions/install.ts";
 import { addLaterVolumes } from "../../rollout/actions/later-volumes.ts";
 import type { Context } from "../../rollout/model/context.ts";
@@ -62,7 +63,17 @@ async function addVolumesOrWarn(context: Context, node: NodeSpec, ids: readonly 
     if (!(error instanceof StopError)) throw error;
     facts = error.stop.facts ?? [];
   }
-  const reason = facts.length > 0 ? ` (${facts.join("; ")})` : "";
+  warnOfVolumes(context, node, ids, facts.length > 0 ? ` (${facts.join("; ")})` : "");
+}
+
+/** Warns of the volumes that a configured member lacks, as after a restore that was interrupted. */
+export function warnOfMissingVolumes(context: Context, node: NodeSpec, active: string): void {
+  const missing = wantedVolumesIn(node.machineConfig).filter((each) => !hasVolume(active, each));
+  const ids = missing.map(({ id }) => id);
+  if (ids.length > 0) warnOfVolumes(context, node, ids);
+}
+
+function warnOfVolumes(context: Context, node: NodeSpec, ids: readonly string[], reason = "") {
   warn(context, {
     text:
       `${node.hostname} runs without ${ids.join(", ")}${reason}. After the restore, run ` +

@@ -47,7 +47,7 @@ import {
   type WipePlan,
   warnIfOnlyAtMaintenanceAddress,
 } from "../wipe.ts";
-import { installMembers, reportingFor } from "./install-members.ts";
+import { installMembers, reportingFor, warnOfMissingVolumes } from "./install-members.ts";
 import {
   assertNoUndeclaredMembers,
   confirmQuorumLost,
@@ -480,6 +480,8 @@ async function emptyControlPlane(
       await awaitReboot(member);
     }
   }
+  for (const { node, machine } of members)
+    if (machine) warnOfMissingVolumes(reportingFor(context, node), node, machine.config);
   await installMembers(context, members.filter(isBlank), restore.eraseData);
 }
 

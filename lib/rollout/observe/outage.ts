@@ -38,12 +38,14 @@ export async function isApiDown(
   return findMissingQuorum(members, isAbsent).length > 0;
 }
 
-/** Lists the members whose etcd does not run, if there can be no quorum without them. */
+/** Lists the members whose etcd is stopped, unless enough others are known to run for a quorum. */
 export async function findStoppedQuorum(context: ReadContext): Promise<NodeRef[]> {
   const { controlPlane } = context.cluster;
   const votes = await Promise.all(controlPlane.map((node) => readVote(context, node)));
-  const isStopped = (node: NodeRef) => votes[controlPlane.indexOf(node)] === "stopped";
-  return findMissingQuorum(controlPlane, isStopped);
+  const voteOf = (node: NodeRef) => votes[controlPlane.indexOf(node)];
+  const runs = (node: NodeRef) => voteOf(node) === "has a leader" || voteOf(node) === "leaderless";
+  const missing = findMissingQuorum(controlPlane, (node) => !runs(node));
+  return missing.filter((node) => voteOf(node) === "stopped");
 }
 
 /** What a node's etcd says about the quorum. */

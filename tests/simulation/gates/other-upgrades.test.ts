@@ -99,6 +99,19 @@ describe("while Flux updates the CNI", () => {
     expect((await sim.up()).outcome).toBe("succeeded");
   });
 
+  test("if the agent that a stopped node has held back fails, the halt blames its update", async () => {
+    const { sim, roll } = await withCni();
+    sim.inject("powerOff", "w2");
+    sim.stack.node("w2").paused = true;
+    sim.wait(900);
+    roll("crashing");
+    sim.stack.talosVersion = "v1.14.2";
+    const { error } = await sim.up();
+    expect(error).toMatch(/Revert that update.*1\. The rollout may not be the cause/s);
+    roll("original");
+    expect((await sim.up()).outcome).toBe("succeeded");
+  });
+
   test("the strategy OnDelete blocks no reboot", async () => {
     const { sim, agents, roll } = await withCni();
     rewriteApi(/daemonsets$/, (list) => {

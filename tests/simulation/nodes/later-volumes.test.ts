@@ -233,6 +233,15 @@ describe("a restore that installs a member", () => {
     expect(volumes.isReady("u-big")).toBe(true);
   });
 
+  test("says after a kill that the volume is still missing", async () => {
+    const { sim } = await lost(blank);
+    sim.after("applyConfig c1 maintenance", () => sim.kill());
+    await sim.restore();
+    sim.wait(300);
+    await expectSuccess(sim, sim.restore());
+    expect(sim.history()).toContain("c1 runs without u-big. After the restore, run");
+  });
+
   test("leaves a disk with raw data to the next run, which asks for consent", async () => {
     const { sim, disks } = await lost(raw);
     await expectSuccess(sim, sim.restore());

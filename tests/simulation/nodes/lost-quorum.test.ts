@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { isApiDown } from "../../../lib/rollout/observe/outage.ts";
 import { Simulation } from "../simulation.ts";
 import { answerOf, ignoreCalls } from "../support/decisions.ts";
-import { converge, killUpAfter } from "../support/helpers.ts";
+import { converge, expectStopped, killUpAfter } from "../support/helpers.ts";
 
 const controlPlaneOf = (controlPlane: number, talosVersion = "v1.15.0") =>
   Simulation.running({ controlPlane, workers: 0, stack: { talosVersion } });
@@ -21,11 +21,14 @@ test.each([
   await converge(sim);
 });
 
-test("a bad flag is removed from one member while another is switched off", async () => {
-  const sim = await controlPlaneOf(3);
-  sim.inject("powerOff", "c3");
-  sim.stack.node("c3").paused = true;
-  sim.drift("c2", "crashEtcd");
+test.each([
+  [3, ["c3"]],
+  [5, ["c3", "c4", "c5"]],
+])("one run restores the quorum of %i members while one is switched off", async (size, flagged) => {
+  const sim = await controlPlaneOf(size);
+  sim.inject("powerOff", "c2");
+  sim.stack.node("c2").paused = true;
+  for (const each of flagged) sim.drift(each, "crashEtcd");
   sim.wait(600);
   await sim.up();
   expect(sim.cluster.hasQuorum).toBe(true);
@@ -62,4 +65,15 @@ test("new machines beside one member that works are no lost quorum", async () =>
   sim.wait(120);
   ignoreCalls(sim, "services c1");
   expect(await answerOf(sim, isApiDown)).toBe(false);
+});
+
+test("an edit is no repair of members whose disks are full", async () => {
+  const sim = await controlPlaneOf(3);
+  for (const hostname of ["c2", "c3"]) {
+    sim.machine(hostname).etcdDownCause = "diskFull";
+    sim.inject("etcdDown", hostname);
+  }
+  sim.wait(600);
+  sim.stack.patch("crashEtcd");
+  expectStopped(await sim.up(), { check: "etcd-quorum" });
 });

@@ -1,6 +1,7 @@
 /** Builds errors that say what a rollout has changed, what has broken, and how to undo it. */
 
 import pMap from "p-map";
+import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import { abbreviate } from "../../../util/strings.ts";
 import {
   adviseOnHalt,
@@ -26,6 +27,7 @@ import {
   type Baseline,
   type ChangedRelease,
   findRelease,
+  hasChangedRelease,
   hasInstalled,
   isReverted,
   suspectReleasesIn,
@@ -35,6 +37,7 @@ import { allowedIn, type Context, type ReadContext } from "../../model/context.t
 import { hostnamesOf, type NodeRef, nameOf } from "../../model/declared.ts";
 import { findNode, hostnameOfNode } from "../../model/node-names.ts";
 import { isUnverified } from "../../model/node-state.ts";
+import { isPodReady } from "../../model/pods.ts";
 import { orUnknown } from "../../model/wait.ts";
 import { explainNodes } from "../../observe/causes.ts";
 import { readClusterHealth } from "../../observe/cluster-health.ts";
@@ -42,6 +45,7 @@ import { readEtcdData } from "../../observe/etcd.ts";
 import { anyApiServer, listNodes, tryApi } from "../../observe/kubernetes.ts";
 import { readStartFailure } from "../../observe/pod-errors.ts";
 import { readBaseline } from "../../observe/read-baseline.ts";
+import { listWorkloadsIn } from "../../observe/release.ts";
 import {
   awaitedIn,
   findCopies,
@@ -110,10 +114,13 @@ export async function haltError(
     tryApi(context, readBaseline),
   ]);
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
-  const withCause = (regression: Regression) =>
-    regression.startingSince === undefined
-      ? withFailedCopies(context, peers, changed, regression)
-      : withStartFailure(context, regression);
+  const withCause = (regression: Regression) => {
+    if (regression.startingSince !== undefined) return withStartFailure(context, regression);
+    // A release that the rollout has changed has advice of its own.
+    return regression.subject.name === "DaemonSet" && !hasChangedRelease(baseline)
+      ? withFailingUpdate(context, regression)
+      : withFailedCopies(context, peers, changed, regression);
+  };
   const regressions = await pMap(found, withCause, { concurrency: 4 });
   const situation = haltSituationOf(regressions, changed);
   for (const { hostname } of situation.nodes ?? []) context.report({ type: "damaged", hostname });
@@ -183,6 +190,30 @@ async function withStartFailure(context: Context, regression: Regression): Promi
   const cause = await tryApi(context, (api) => readStartFailure(api, kind, part));
   if (!cause) return regression;
   return { ...regression, message: `${regression.message}: ${cause}`, startingSince: undefined };
+}
+
+/**
+ * Adds to a DaemonSet's regression that someone else's update is unfinished, and works nowhere. A
+ * node gets the new pod when it reboots, so undoing the node's change would not help.
+ */
+async function withFailingUpdate(context: Context, regression: Regression): Promise<Regression> {
+  const [namespace = "", name] = regression.subject.part?.split("/") ?? [];
+  const read = (api: KubernetesClient) =>
+    listWorkloadsIn(
+      api,
+      namespace,
+      ({ kind, object }) => kind === "DaemonSet" && object.metadata.name === name,
+    );
+  const { pods = [], outdated = [] } = (await tryApi(context, read))?.[0] ?? {};
+  const updated = pods.filter((pod) => !outdated.includes(pod));
+  if (!outdated.some(isPodReady) || updated.length === 0 || updated.some(isPodReady))
+    return regression;
+  const cause = "It is being updated, and no new pod works. Revert that update where it was made";
+  return {
+    ...regression,
+    message: `${regression.message}. ${cause}`,
+    firstAdvice: "find the cause",
+  };
 }
 
 /**

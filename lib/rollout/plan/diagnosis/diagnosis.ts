@@ -93,9 +93,9 @@ function warnIfRepairable(outage: Finding, sources: PlanSources, actions: readon
 /** Lists the hostnames of the nodes on which a new config or image may end an outage. */
 function findRepairableNodes(outage: Finding, sources: PlanSources): string[] {
   const { declared, observed, symptoms } = sources;
-  // A member may start again, but a blank machine cannot join without a quorum.
-  if (outage.check === "etcd-quorum")
-    return hostnamesOf(membersIn(symptoms, "empty", ...exitedStates));
+  // A member may start again, but a blank machine cannot join without a quorum. No edit cures
+  // damaged data or a disk, and without the API nothing would keep a bad edit from spreading.
+  if (outage.check === "etcd-quorum") return hostnamesOf(membersIn(symptoms, "empty", "failed"));
   // During an alarm, only the repair of an API server works, because it does not write to etcd.
   if (outage.check === "etcd-alarm" && observed.api.state === "ready") return [];
   return hostnamesOf(declared.cluster.controlPlane).filter(
