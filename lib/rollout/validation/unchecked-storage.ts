@@ -22,11 +22,18 @@ const exemptDrivers = [
   // A volume is on one node, so no other node has a replica to rebuild.
   /^(local|hostPath|directpv-min-io)$/,
   /^((local|zfs)\.csi\.openebs\.io|topolvm\.io)$/,
-  // The data is on a file server, a hypervisor or a cloud's disks.
-  /^(nfs|(nfs|smb)\.csi\.k8s\.io|org\.democratic-csi\..*|tns\.csi\.io)$/,
+  // The data is on a file server, a storage array or an object store.
+  /^(nfs|fc|(nfs|smb|iscsi)\.csi\.k8s\.io|org\.democratic-csi\..*|tns\.csi\.io|csi\.scale\.io)$/,
   /\b(truenas|freenas|synology|qnap|netapp)\b/,
-  /^(csi\.proxmox\.sinextra\.dev|csi\.vsphere\.vmware\.com|cinder\.csi\.openstack\.org)$/,
-  /^(csi\.hetzner\.cloud|e[bf]s\.csi\.aws\.com|pd\.csi\.storage\.gke\.io|\w+\.csi\.azure\.com)$/,
+  /^(csi\.hpe\.com|csi-(powermax|powerstore|isilon|unity)\.dellemc\.com|block\.csi\.ibm\.com)$/,
+  /^rclone\.csi\.veloxpack\.io$/,
+  // The data is on a hypervisor's disks.
+  /^csi\.(proxmox\.sinextra\.dev|vsphere\.vmware\.com|xenorchestra\.vates\.tech|nutanix\.com)$/,
+  /^(cinder\.csi\.openstack\.org|csi\.kubevirt\.io|driver\.harvesterhci\.io)$/,
+  // The data is in a cloud's storage.
+  /^((ebs|efs|fsx|s3)\.csi\.aws\.com|pd\.csi\.storage\.gke\.io|\w+\.csi\.azure\.com)$/,
+  /^csi\.(hetzner\.cloud|scaleway\.com|exoscale\.com|cloudscale\.ch)$/,
+  /^(dobs\.csi\.digitalocean|block\.csi\.vultr|linodebs\.csi\.linode)\.com$/,
 ];
 
 /** The kinds of Piraeus and Mayastor that look healthy while replicas are rebuilding. */

@@ -40,6 +40,8 @@ test.each<[string, object]>([
   ["a NAS", sharedBy("nas.example.com")],
   ["a TrueNAS", { csi: { driver: "tns.csi.io" } }],
   ["a QNAP", { csi: { driver: "csi.trident.qnap.io" } }],
+  ["an iSCSI target", { csi: undefined, iscsi: { targetPortal: "192.0.2.50:3260" } }],
+  ["Fibre Channel", { csi: undefined, fc: { lun: 0 } }],
   ["democratic-csi", withAttributes({ provisioner_driver: "a", node_attach_driver: "iscsi" })],
 ])("a volume on %s needs no check", async (_, spec) => expect(await isUnchecked(spec)).toBe(false));
 
@@ -51,9 +53,25 @@ test.each<[string, object]>([
   ["a zone whose nodes are absent", on(term("room", "cellar"))],
   ["a node's share", sharedBy("192.0.2.2")],
   ["a node's share, by its name in DNS", sharedBy("B.example.com")],
+  ["a Service's iSCSI target", { csi: undefined, iscsi: { targetPortal: "10.96.0.9:3260" } }],
+  ["a node's iSCSI target", { csi: undefined, iscsi: { targetPortal: "192.0.2.2" } }],
   ["a Service's address", sharedBy("10.96.0.9")],
   ["a Service's name", sharedBy("export.disks.svc.cluster.local")],
 ])("a volume on %s needs a check", async (_, spec) => expect(await isUnchecked(spec)).toBe(true));
+
+test("of the drivers with similar names, only those with replicas on the nodes need a check", () => {
+  const external = `iscsi.csi.k8s.io csi.scale.io csi.hpe.com driver.harvesterhci.io
+    csi.xenorchestra.vates.tech csi.kubevirt.io csi.nutanix.com dobs.csi.digitalocean.com
+    csi.scaleway.com block.csi.vultr.com linodebs.csi.linode.com csi.exoscale.com s3.csi.aws.com
+    rclone.csi.veloxpack.io csi-powerstore.dellemc.com block.csi.ibm.com`.split(/\s+/);
+  const replicating = [
+    "csi-vxflexos.dellemc.com",
+    "spectrumscale.csi.ibm.com",
+    "jiva.csi.openebs.io",
+  ];
+  const uses = [...external, ...replicating].map((name) => ({ driver: name, volumes: 1 }));
+  expect(findUncheckedDrivers(uses, []).map((each) => each.driver)).toEqual(replicating);
+});
 
 test.each<[Partial<HealthCheck>, boolean]>([
   [{}, true],
