@@ -44,7 +44,8 @@ A change spreads only after a node that has it has passed \`pod-start\`, \`pod-n
 \`cluster-dns\`. Otherwise [the run stops](../guides/troubleshoot.md#a-change-cannot-be-tested).
 
 The test pods use the images \`registry.k8s.io/pause\` and
-\`registry.k8s.io/e2e-test-images/busybox:1.37.0-1\`, so a registry mirror needs both.
+\`registry.k8s.io/e2e-test-images/busybox:1.37.0-1\`, so a registry mirror needs both. The second is
+unsigned. If your \`ImageVerificationConfig\` rejects it, the preview shows the rule to add.
 
 | Probe | What it does |
 | --- | --- |

@@ -2,7 +2,7 @@
 import { expect } from "vitest";
 import { stringify } from "yaml";
 import type { ApplyOptions } from "../../lib/clients/talos/api.ts";
-import { busyBoxImage } from "../../lib/rollout/probes/checks.ts";
+import { busyBoxImage } from "../../lib/rollout/model/test-image.ts";
 import { authenticatedRequests, expectFailures } from "./requests.ts";
 import {
   type Clauses,

@@ -2,7 +2,7 @@
 import { expect } from "vitest";
 import type { TalosClient } from "../../lib/clients/talos/api.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
-import { busyBoxImage } from "../../lib/rollout/probes/checks.ts";
+import { busyBoxImage } from "../../lib/rollout/model/test-image.ts";
 import { ClientError, type FailureKind } from "../../lib/util/errors.ts";
 import type { Subject } from "./subject.ts";
 
