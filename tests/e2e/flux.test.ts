@@ -119,6 +119,10 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
   for (const [file, text] of Object.entries(filesFor(lab.path("flux")))) lab.write(file, text);
   for (const [id, files] of Object.entries(charts)) packChart(lab, id, files);
   lab.write("apps/kube-system/cilium/release.yaml", ciliumReleaseFile);
+  lab.write(
+    "apps/kube-system/cilium/values.yaml",
+    "{ kubeProxyReplacement: true, k8sServiceHost: localhost, k8sServicePort: 7445 }",
+  );
   execaSync("tar", ["-czf", lab.path("charts/cilium-1.0.0.tgz"), "-C", "lab/charts", "cilium"]);
   await lab.configure({ chartMirror: lab.path("charts") });
   const read = (object: string, path: string) =>

@@ -102,6 +102,11 @@ export async function hasCrdFiles(chart: string): Promise<boolean> {
   return (await runProgram("helm", argv`show crds ${chart}`)).trim() !== "";
 }
 
+/** Returns the version in a chart's Chart.yaml. */
+export async function readChartVersion(chart: string): Promise<string | undefined> {
+  return /^version: "?([^"\s]+)/m.exec(await runProgram("helm", argv`show chart ${chart}`))?.[1];
+}
+
 /** Renders a chart with its `crds/`. The result may contain Secrets. */
 export async function renderChart(release: HelmTemplate, signal?: AbortSignal): Promise<string> {
   const flags = [

@@ -4,6 +4,7 @@
  */
 
 import pMap from "p-map";
+import { readChartVersion } from "../../clients/helm/charts.ts";
 import { findTool, notInstalled } from "../../clients/tools.ts";
 import { fetchChart, resolveChart, WrongChartError } from "../../config/apps/charts.ts";
 import type { Release } from "../../config/apps/types.ts";
@@ -14,9 +15,12 @@ import { hasOverride, permanentOverrideAdvice } from "../../config/overrides.ts"
 import { installsCni } from "../../machine-config/addons.ts";
 import { isKnownKind } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
+import { orUnknown } from "../../rollout/model/wait.ts";
 import { UserError } from "../../util/errors.ts";
 import { CommittedFileError } from "../../util/git.ts";
+import { isSameVersion } from "../values.ts";
 import { checkCni } from "./cni.ts";
+import { checkKubeProxy, checkPools } from "./cni-settings.ts";
 import { errorInRelease, type Finding, warning } from "./finding.ts";
 import { checkDns, checkGitOps } from "./handover.ts";
 import {
@@ -51,9 +55,14 @@ const downloadSeconds = 120;
  * @param root - The folder of `Pulumi.yaml`.
  */
 export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild> {
-  const sources = await renderSources(stack, await fetchAll(root, stack));
+  const charts = await fetchAll(root, stack);
+  const sources = await renderSources(stack, charts);
   const config = controlPlaneConfig(stack);
-  const cni = checkCni(config, sources);
+  const cni = [
+    ...checkCni(config, sources),
+    ...checkPools(stack, sources),
+    ...checkKubeProxy(config, sources),
+  ];
   if (managesOnlyNodes(stack) && cni.every(({ severity }) => severity !== "error"))
     return { verdict: "nodes-only", summary: describeNodesOnly(stack), findings: [] };
 
@@ -64,6 +73,7 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
   const findings = [
     ...unevaluated,
     ...checkReleases(stack, sources),
+    ...(await checkDigests(charts)),
     ...cni,
     ...checkKinds(stack, sources),
     ...checkGatewayApi(sources),
@@ -137,6 +147,29 @@ function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]
       : [{ severity: "unchecked", ...problem }];
   });
   return [...incomplete, ...unrendered];
+}
+
+/**
+ * Reports a digest that selects another version than the tag beside it. Like Flux, phoebe installs
+ * the digest's chart. But a plan judges the CNI by its declared version (rollout/plan/cilium.ts).
+ */
+async function checkDigests(charts: ReadonlyMap<Release, Chart>): Promise<Finding[]> {
+  const check = async ([release, chart]: [Release, Chart]): Promise<Finding[]> => {
+    if (!release.manifestDigest || "state" in chart) return [];
+    // A chart that Helm cannot read does not render either, which has its own finding.
+    const version = await orUnknown(readChartVersion(chart.path));
+    if (!version || isSameVersion(version, release.version)) return [];
+    const path = release.folder;
+    const detail =
+      `its digest selects version ${version} of the chart, although its tag says ` +
+      `${release.version}. Update the digest, or correct the tag`;
+    return [
+      release.cni
+        ? errorInRelease("rebuild-chart", release, { path, detail })
+        : warning(path, detail),
+    ];
+  };
+  return (await pMap(charts, check, { concurrency: 4 })).flat();
 }
 
 /** A document of a newer Talos may deploy or disable an add-on. */

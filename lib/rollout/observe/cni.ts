@@ -3,14 +3,18 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isCniConfigPath } from "../../config/apps/cni.ts";
+import { isLoopback } from "../../util/address.ts";
 import { agentStartSeconds } from "../health/cni-agents.ts";
 import {
   type Controller,
+  namespacedNameOf,
   ownerOf,
+  releaseOf,
   type Workload,
   type WorkloadPod,
   workloadsIn,
 } from "../health/workloads.ts";
+import type { Declared } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { readyConditionOf } from "../model/ready-condition.ts";
@@ -51,6 +55,18 @@ export interface ObservedCni {
   readonly images: readonly string[];
   /** The images of its pods, which differ from those while an update is unfinished. */
   readonly podImages: readonly { readonly nodeName?: string; readonly image: string }[];
+  /** The local ports at which its DaemonSets and their pods reach the Kubernetes API. */
+  readonly localApiClients: Declared["localApiClients"];
+}
+
+/** Lists the local ports at which a pod reaches the API. */
+function localApiPortsOf({ spec }: Pick<Pod, "spec">): number[] {
+  return spec.containers.flatMap(({ env = [] }) => {
+    const [host, port] = ["HOST", "PORT"].map((key) =>
+      env.findLast(({ name }) => name === `KUBERNETES_SERVICE_${key}`),
+    );
+    return host?.value && isLoopback(host.value) && port?.value ? Number(port.value) : [];
+  });
 }
 
 /**
@@ -89,7 +105,17 @@ export async function readCni(
     .flatMap(({ spec: { nodeName, containers } }) =>
       containers.map(({ image }) => ({ nodeName, image })),
     );
+  const localApiClients = daemonSets
+    // Talos points its Flannel at whatever the machine config provides.
+    .filter((each) => namespacedNameOf(each) !== "kube-system/kube-flannel")
+    .flatMap((each) => {
+      const own = pods.filter((pod) => ownerOf(pod) === `DaemonSet/${namespacedNameOf(each)}`);
+      const release = releaseOf(each) ?? namespacedNameOf(each);
+      const ports = [each.spec.template, ...own].flatMap(localApiPortsOf);
+      return [...new Set(ports)].map((port) => ({ release, port }));
+    });
   return {
+    localApiClients,
     podImages,
     isHealthy: workloads.length > 0 && workloads.every(works),
     images: containers.map(({ image }) => image),

@@ -45,6 +45,10 @@ export async function correctFluxSync(): Promise<void> {
   for (const chart of ["cilium", "flux2"])
     execaSync("tar", ["-czf", lab.path(`charts/${chart}-1.0.0.tgz`), "-C", "lab/charts", chart]);
   lab.write("apps/kube-system/cilium/release.yaml", releaseFile("cilium", "1.0.0", "cni: true"));
+  lab.write(
+    "apps/kube-system/cilium/values.yaml",
+    "{ kubeProxyReplacement: true, k8sServiceHost: localhost, k8sServicePort: 7445 }",
+  );
   lab.write("apps/flux-system/flux2/release.yaml", releaseFile("flux2", "1.0.0"));
   const after = "after: [flux-system/flux2]";
   lab.write("apps/flux-system/flux-sync/release.yaml", releaseFile("flux-sync", "1.0.0", after));

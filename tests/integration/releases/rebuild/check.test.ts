@@ -1,5 +1,5 @@
 /** The rebuild check, with the real Helm. */
-import { cpSync } from "node:fs";
+import { cpSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { packStandIn } from "../../../../lab/chart-mirror.ts";
@@ -17,6 +17,7 @@ import {
   manifest,
   mirrored,
   object,
+  packChart,
   projectWith,
   workload,
 } from "../../../unit/releases/rebuild/fixtures.ts";
@@ -27,7 +28,7 @@ const sync = (spec: object = {}) =>
   object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "root", spec);
 const flux: App = { crds: manifest(fluxCrd), templates: manifest(sync()) };
 const patch = (cluster: object) => ({ "patches/controller/a.yaml": manifest({ cluster }) });
-const flannel = patch({ network: { cni: { name: "flannel" } } });
+const flannel = patch({ network: { cni: { name: "flannel" } }, proxy: { disabled: false } });
 const inline = (contents: string) => patch({ inlineManifests: [{ name: "a", contents }] });
 const containing = (...texts: string[]) => texts.map((text) => expect.stringContaining(text));
 
@@ -68,6 +69,27 @@ test("a machine config document of a newer Talos leaves the stack unchecked", as
     verdict: "unchecked",
     findings: [{ severity: "unchecked", path: "InventedConfig" }],
   });
+});
+
+test("the CNI is judged by what its chart renders", async () => {
+  const data = { ipam: "cluster-pool", "cluster-pool-ipv4-cidr": "10.0.0.0/8" };
+  const config = { ...object("v1", "ConfigMap", "cilium-config"), data };
+  const cilium = { ...network, templates: manifest(cniPlugin("cilium"), config) };
+  expect(await check(projectWith({ cilium, flux }))).toMatchObject({
+    verdict: "fails",
+    findings: containing("[address-overlap]", "[duplicate-add-on]"),
+  });
+});
+
+test("a digest that selects another version than its tag is named", async () => {
+  const root = projectWith({ network, flux });
+  packChart(root, "network", "0.9.0", network);
+  renameSync(join(root, "mirror/network-0.9.0.tgz"), join(root, "mirror/network-1.0.0.tgz"));
+  const stack = await readStack(root, "Pulumi.home.yaml", mirrored);
+  const releases = stack.releases.map((each) => ({ ...each, manifestDigest: "sha256:1" }));
+  expect((await checkRebuild(root, { ...stack, releases })).findings).toMatchObject([
+    { check: "rebuild-chart", detail: expect.stringContaining("selects version 0.9.0") },
+  ]);
 });
 
 test("the starter apps pass with the lab's charts, and lack only a repository", async () => {
