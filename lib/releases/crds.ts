@@ -13,7 +13,8 @@ import { UserError } from "../util/errors.ts";
 import type { AppsContext, BootstrapRelease } from "./api.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";
-import { readHistory, type StoredRelease } from "./history.ts";
+import type { StoredRelease } from "./flux/owner.ts";
+import { readBootstrapHistory } from "./history.ts";
 import { createIfAbsent } from "./objects.ts";
 import { readCapabilities, renderObjects } from "./render.ts";
 
@@ -35,7 +36,8 @@ const inventoryPath = (release: ReleaseRef) =>
  */
 export async function needsCrds(api: ApiReader, release: StoredRelease): Promise<boolean> {
   if (await hasListedCrds(api, release)) return false;
-  return (await readHistory(api, release)).length === 0;
+  const { revisions, isAbsent } = await readBootstrapHistory(api, release);
+  return isAbsent && revisions.length === 0;
 }
 
 /** Whether phoebe has created a release's CRDs, and all of them still exist. */

@@ -89,6 +89,24 @@ export async function findDrift(
 }
 
 /**
+ * Names those of a revision's objects that do not exist.
+ *
+ * @throws {YAMLError} If only Helm can parse the revision's manifest.
+ */
+export async function findLost(
+  client: AppsApi,
+  deployed: Revision,
+  isSelected: (object: KubernetesObject) => boolean,
+): Promise<string[]> {
+  const { namespace, manifest = "" } = decodeRevision(deployed);
+  const api = withCachedReads(client);
+  const nameIfLost = async (object: KubernetesObject) =>
+    (await findObject(api, object)) ? [] : [describeObject(object, namespace)];
+  const objects = lastingObjectsIn(manifest, namespace).filter(isSelected);
+  return (await pMap(objects, nameIfLost, { concurrency: 8 })).flat();
+}
+
+/**
  * Selects the manual edits that an upgrade to these objects would undo. An edit is kept if the new
  * objects have it too. A deletion counts as preparation if the object's manifest changes, because
  * only a new object can get another value in an immutable field.
@@ -117,8 +135,8 @@ export async function selectUndone(
   });
 }
 
-/** Returns the objects that should exist. */
-function lastingObjectsIn(manifest: string, namespace: string): KubernetesObject[] {
+/** Returns the objects of a revision's manifest that should exist. */
+export function lastingObjectsIn(manifest: string, namespace: string): KubernetesObject[] {
   // A chart's CRDs may have megabytes of schemas, which would take seconds to parse.
   const withoutSchema = (document: string) =>
     /^kind: CustomResourceDefinition$/m.test(document)

@@ -1,10 +1,12 @@
 /**
- * Finds the history of a release that Flux takes over. Flux may store it in any namespace, but a
- * Secret in any namespace can also claim to be that history.
+ * Finds the history that describes what runs of a release. Flux may store it in any namespace, but
+ * a Secret in any namespace can also claim to be that history.
  */
 
 import {
+  authorOf,
   decodeRevision,
+  isDeployed,
   isInstalledByStep,
   isPhoebeRevision,
   listRevisions,
@@ -18,23 +20,30 @@ import { withCheckName } from "../config/checks.ts";
 import { isNewNode } from "../rollout/model/node-state.ts";
 import { listNodes } from "../rollout/observe/kubernetes.ts";
 import { UserError } from "../util/errors.ts";
-import type { ApiReader, BootstrapRelease } from "./api.ts";
+import type { ApiReader } from "./api.ts";
+import { findOwner, isSuspended, originLabel, type StoredRelease } from "./flux/owner.ts";
+import type { LiveManifest } from "./objects.ts";
 import { isAsDeclared } from "./values.ts";
 
-/** A release, and where the stack says that its history is. */
-export type StoredRelease = ReleaseRef & Pick<BootstrapRelease, "storageNamespace">;
-
-/** Flux's default namespace. Whoever can write Secrets there controls Flux. */
-const fluxNamespace = "flux-system";
-
-/** The label in which Flux gives each object of a release the namespace of its HelmRelease. */
-const originLabel = "helm.toolkit.fluxcd.io/namespace";
+/** A release's revisions, newest first, and who owns the release. */
+export interface History {
+  /** The revisions that describe what runs. */
+  readonly revisions: readonly Revision[];
+  /** The revisions that the Helm CLI and Pulumi see. They are outdated if Flux keeps its own. */
+  readonly own: readonly Revision[];
+  /** The HelmRelease that has taken the release over, or is about to. */
+  readonly helmRelease?: LiveManifest;
+  /** Whether Flux has applied what runs. */
+  readonly isOfFlux: boolean;
+  /** Whether a bootstrap release has to be installed. */
+  readonly isAbsent: boolean;
+}
 
 /**
- * Whether a bootstrap release has to be installed: it has no revisions, or only an unfinished first
- * install by phoebe. Any other release belongs to someone else, even if it has failed.
+ * Whether there are no revisions, or only an unfinished first install by phoebe. Any other release
+ * belongs to someone else, even if it has failed.
  */
-export function needsInstall(revisions: readonly Revision[]): boolean {
+function needsInstall(revisions: readonly Revision[]): boolean {
   return revisions.every(
     ({ number, status, metadata }) =>
       number === 1 && ["failed", "pending-install"].includes(status) && isPhoebeRevision(metadata),
@@ -48,64 +57,72 @@ export function needsInstall(revisions: readonly Revision[]): boolean {
 export async function needsAnotherTry(
   api: ApiReader,
   release: { readonly cni?: boolean; readonly version: string; readonly values: object },
-  [first, ...later]: readonly Revision[],
+  { revisions: [first, ...later], isOfFlux }: History,
 ): Promise<boolean> {
-  if (!release.cni || first?.number !== 1 || later.length > 0) return false;
+  if (!release.cni || isOfFlux || first?.number !== 1 || later.length > 0) return false;
   if (!isInstalledByStep(first.metadata) || isAsDeclared(decodeRevision(first), release))
     return false;
   return (await listNodes(api as KubernetesClient)).every(isNewNode);
 }
 
 /**
- * Returns a release's revisions, newest first. They come only from namespaces that a tenant cannot
- * choose: the release's own, its `storageNamespace`, Flux's, and those that its workloads name.
+ * Reads a release's history: from where its HelmRelease keeps it, or else from its declared
+ * `storageNamespace`, or else from its own namespace. A tenant can choose none of these.
+ */
+export async function readHistory(api: ApiReader, release: StoredRelease): Promise<History> {
+  return (await readWithOwner(api, release)).history;
+}
+
+/**
+ * Reads the history of a release that phoebe installs if it is absent.
  *
  * @throws {UserError} If the release seems absent, but a Secret elsewhere may be its history.
  */
-export async function readHistory(api: ApiReader, release: StoredRelease): Promise<Revision[]> {
-  const { namespace, name, storageNamespace } = release;
+export async function readBootstrapHistory(
+  api: ApiReader,
+  release: StoredRelease,
+): Promise<History> {
+  const { history, owner } = await readWithOwner(api, release);
+  const isStorageKnown = owner ? owner.helmRelease : release.storageNamespace;
+  if (!history.isAbsent || isStorageKnown) return history;
+
+  const seen = [release.namespace, release.storageNamespace, owner?.storage.namespace];
+  const claim = (await listRevisionsAnywhere(api, release.name))
+    .filter(({ metadata }) => !seen.includes(metadata.namespace))
+    .find((revision) => claimsNamespace(revision, release.namespace));
+  if (!claim) return history;
+  const problem = describeClaim(release, claim.metadata, owner !== undefined);
+  throw new UserError(withCheckName("helm-storage", problem));
+}
+
+async function readWithOwner(api: ApiReader, release: StoredRelease) {
+  const { namespace, name, storageNamespace = namespace } = release;
   const own = await listRevisions(api, release);
-  if (!needsInstall(own)) return own;
+  const listElsewhere = async (storage: ReleaseRef) => {
+    if (storage.namespace === namespace && storage.name === name) return undefined;
+    const stored = await listRevisions(api, storage);
+    return stored.filter((revision) => decodeRevision(revision).namespace === namespace);
+  };
+  const declared = (await listElsewhere({ namespace: storageNamespace, name })) ?? [];
+  const known = [...declared, ...own];
+  const owner = await findOwner(api, release, known.find(isDeployed) ?? known[0]);
+  const { helmRelease, hasApplied = false } = owner ?? {};
+  const ofFlux = owner ? ((await listElsewhere(owner.storage)) ?? own) : [];
 
-  const origins = await listFluxOrigins(api, release);
-  const trusted = new Set([storageNamespace ?? namespace, fluxNamespace, ...origins]);
-  trusted.delete(namespace);
-  const stored = await Promise.all(
-    [...trusted].map((other) => listRevisions(api, { namespace: other, name })),
-  );
-  const revisions = [
-    ...own,
-    ...stored.flat().filter((revision) => decodeRevision(revision).namespace === namespace),
-  ].sort((a, b) => b.number - a.number);
-
-  // Flux's workloads cast doubt on `storageNamespace`: Flux may not have applied an edit of it yet.
-  const isStorageKnown = storageNamespace !== undefined && origins.length === 0;
-  if (!needsInstall(revisions) || isStorageKnown) return revisions;
-
-  const claim = (await listRevisionsAnywhere(api, name))
-    .filter(({ metadata }) => ![namespace, ...trusted].includes(metadata.namespace as string))
-    .find((revision) => claimsNamespace(revision, namespace));
-  if (claim)
-    throw new UserError(
-      withCheckName("helm-storage", describeClaim(release, claim.metadata, origins.length > 0)),
-    );
-  return revisions;
+  // Flux's labels stay on the objects of a release that was taken back, and upgraded since.
+  const isTakenBack = (!helmRelease || isSuspended(helmRelease)) && isNewer(own, ofFlux);
+  const revisions =
+    [isTakenBack ? own : ofFlux, declared, own].find((each) => !needsInstall(each)) ?? known;
+  const isLabeled = hasApplied && helmRelease !== undefined && !isTakenBack;
+  const isOfFlux = isLabeled || (revisions[0] && authorOf(revisions[0])) === "helm-controller";
+  const isAbsent = !isOfFlux && needsInstall(revisions);
+  const history: History = { revisions, own, helmRelease, isOfFlux, isAbsent };
+  return { history, owner };
 }
 
-/** Returns the namespaces of the HelmReleases from which Flux has applied a release's workloads. */
-async function listFluxOrigins(api: ApiReader, { namespace, name }: ReleaseRef): Promise<string[]> {
-  const lists = await Promise.all(
-    ["daemonsets", "deployments", "statefulsets"].map((plural) =>
-      api.get<{ items: { metadata: Metadata }[] }>(
-        `/apis/apps/v1/namespaces/${namespace}/${plural}`,
-      ),
-    ),
-  );
-  return lists
-    .flatMap(({ items }) => items)
-    .filter(({ metadata }) => metadata.annotations?.["meta.helm.sh/release-name"] === name)
-    .flatMap(({ metadata }) => metadata.labels?.[originLabel] ?? []);
-}
+/** Whether both histories have a revision, and the first history has the most recent one. */
+const isNewer = ([a]: readonly Revision[], [b]: readonly Revision[]) =>
+  Date.parse(a?.metadata.creationTimestamp ?? "") > Date.parse(b?.metadata.creationTimestamp ?? "");
 
 /** Whether a revision says that it was installed into a namespace. False if it is unreadable. */
 function claimsNamespace(revision: Revision, namespace: string): boolean {

@@ -19,7 +19,7 @@ import { edit } from "../rollout/stop/remedy.ts";
 import { UserError } from "../util/errors.ts";
 import type { ApiReader } from "./api.ts";
 import { needsCrds } from "./crds.ts";
-import { needsInstall, readHistory } from "./history.ts";
+import { readBootstrapHistory } from "./history.ts";
 import { type ObservedApps, pendingInstalls } from "./observe.ts";
 
 /**
@@ -48,7 +48,7 @@ async function findNeededParts(
 async function isKnownAbsent(api: ApiReader, release: FluxRelease): Promise<boolean> {
   try {
     if (release.lifecycle === "crds") return await needsCrds(api, release);
-    return needsInstall(await readHistory(api, release));
+    return (await readBootstrapHistory(api, release)).isAbsent;
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     return false;

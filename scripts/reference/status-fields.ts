@@ -9,7 +9,8 @@ export const statusFields = [
   [
     "`releases`",
     "Each Helm release's `version`, `lifecycle`, `problems` and `state`, which is `ready`, " +
-      "`paused`, `missing`, `failed`, `different`, `incomplete`, `not ready`, `unverified` or `unknown`.",
+      "`paused`, `suspended`, `missing`, `failed`, `different`, `incomplete`, `not ready`, " +
+      "`unverified` or `unknown`.",
   ],
   ["`diagnosis`", "The problems that the preview reports too, each with its `remedies`."],
   ["`problems`", "The other problems that affect the whole cluster."],

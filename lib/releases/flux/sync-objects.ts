@@ -57,7 +57,7 @@ export async function readSyncObjects(
     return [found, ...(await Promise.all(generated)).filter(({ live }) => live)];
   };
   const readChart = async (release: Release) => {
-    const revisions = await readHistory(api, release);
+    const { revisions } = await readHistory(api, release);
     const objects = syncObjectsIn(release, revisions.find(isDeployed));
     return (await Promise.all(objects.map((each) => read(each, { release, revisions })))).flat();
   };

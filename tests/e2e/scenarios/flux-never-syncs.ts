@@ -126,4 +126,21 @@ export async function correctFluxSync(): Promise<void> {
     expect(text).toContain("leaves it alone");
     expect(await readSpecs()).toEqual([corrected, corrected]);
   });
+
+  await step("the status shows a suspended and a failed HelmRelease", async () => {
+    const helmRelease = (name: string, spec: string) =>
+      `{ apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: { name: ${name} }, spec: ${spec} }`;
+    const cni = "{ targetNamespace: kube-system, releaseName: cilium, suspend: true }";
+    lab.write("flux.yaml", `${helmRelease("cni", cni)}\n---\n${helmRelease("flux-sync", "{}")}`);
+    await kubectl("apply", "--filename", lab.path("flux.yaml"));
+    const origin = ["name=cni", "namespace=flux-system"].map(
+      (it) => `helm.toolkit.fluxcd.io/${it}`,
+    );
+    await lab.kubectl("label", "--namespace=kube-system", "daemonset/cilium", ...origin);
+    const conditions = [{ type: "Ready", status: "False", reason: "UpgradeFailed" }];
+    await setStatus("helmrelease/flux-sync", { conditions });
+    const { all } = await lab.spawn("phoebe", ["status"]);
+    expect(all).toMatch(/kube-system\/cilium +\S+ +bootstrap +suspended/);
+    expect(all).toMatch(/flux-system\/flux-sync +\S+ +bootstrap +failed/);
+  });
 }

@@ -326,10 +326,17 @@ describe("a FluxInstance from a chart", () => {
       { releases: [{ ...release, lifecycle: "bootstrap", ...overrides }], manifests: [] },
       now,
     );
-  const correct = (clients: Cluster) =>
+  const correct = (clients: Cluster, storageNamespace?: string) =>
     runAppTask(clients, {
       kind: "release",
-      release: { namespace: "system", name: "app", chart: release, values, timeoutSeconds: 9 },
+      release: {
+        namespace: "system",
+        name: "app",
+        chart: release,
+        values,
+        timeoutSeconds: 9,
+        storageNamespace,
+      },
       corrections: { outdated: ["system/app"], failing: [] },
     });
 
@@ -370,11 +377,11 @@ describe("a FluxInstance from a chart", () => {
     ],
   ])("is left alone with a warning if %s", async (_, status, revisions) => {
     const clients = cluster(objects, status, revisions);
-    expect(await observeRelease(clients)).toMatchObject({
+    expect(await observeRelease(clients, { storageNamespace: "flux-system" })).toMatchObject({
       outdated: [],
       warnings: [expect.stringContaining("kubectl edit -n system fluxinstance system")],
     });
-    await correct(clients);
+    await correct(clients, "flux-system");
     expect(clients.helm.upgrade).not.toHaveBeenCalled();
   });
 

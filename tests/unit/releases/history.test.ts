@@ -58,7 +58,7 @@ test("a tenant's unreadable Secret is ignored", async () => {
 
 test("a tenant's Secret does not change the state of an installed release", async () => {
   const failed = revision(9, "failed", { storedIn: "tenant" });
-  const { api } = fakeClients([revision(1, "deployed", { storedIn: "flux-system" }), failed]);
+  const { api } = fakeClients([revision(1, "deployed"), failed]);
   const stack = { releases: [declaredRelease({ lifecycle: "bootstrap" })], manifests: [] };
   const { releases, warnings } = await observeApps(api, stack);
   expect([releases.get("system/app"), warnings]).toMatchObject([{ needsInstall: false }, []]);

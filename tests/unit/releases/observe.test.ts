@@ -75,7 +75,9 @@ test("an empty cluster needs a bootstrap release and its objects", async () => {
 
 test("an unreadable object does not count as missing", async () => {
   const { api } = fakeClients([revision(1, "deployed")]);
-  api.find.mockRejectedValue(httpError(500));
+  api.find.mockImplementation(async (path) =>
+    path.endsWith("/helmreleases") ? undefined : Promise.reject(httpError(500)),
+  );
   const { releases, warnings } = await observeApps(api, stackWith(bootstrap));
   expect(releases.get("system/app")).toMatchObject({ missingObjects: [] });
   expect(warnings).toEqual([expect.stringContaining("cannot read Secret/system/git")]);
@@ -88,7 +90,7 @@ test("a bootstrap release that failed under Flux is only reported", async () => 
 });
 
 test("a managed release that Flux has upgraded gets a warning", async () => {
-  const { warnings } = await observe([revision(2, "deployed", byFlux)]);
+  const { warnings } = await observe([revision(2, "deployed", byFlux)], { version: "2.0.0" });
   expect(warnings.join()).toMatch(/Flux deployed version 2.0.0.*lifecycle: bootstrap/);
 });
 

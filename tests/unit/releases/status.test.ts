@@ -129,6 +129,11 @@ test.each([
   const api = clusterWith([revision(1, "deployed", { ...byProvider, manifest })], {
     [`${workloads}/deployments`]: [deployment],
   });
+  const answers = {
+    [workloads]: { resources: [{ name: "deployments", kind: "Deployment", namespaced: true }] },
+    [`${workloads}/namespaces/monitoring/deployments/exporter`]: { metadata },
+  };
+  api.find.mockImplementation(fakeClients([], answers).api.find);
   expect((await statusIn(api, { lifecycle: "bootstrap" })).state).toBe(state);
 });
 

@@ -104,7 +104,6 @@ describe("a bootstrap release", () => {
     ["Flux is upgrading it", [revision(8, "pending-upgrade", byFlux)]],
     ["someone else's install failed", [revision(1, "failed")]],
     ["someone else is installing it", [revision(1, "pending-install")]],
-    ["Flux stores it elsewhere", [revision(1, "deployed", { storedIn: "flux-system" })]],
   ])("is left alone if %s", async (_, revisions) => {
     const clients = fakeClients(revisions);
     await runAppTask(clients, task);
