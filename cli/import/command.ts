@@ -122,7 +122,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   const preparation = await installIfMissing(projectRoot);
   const added = isNew
     ? await proposeAdditions(name, source, { ...findings, secrets }, options.fluxPath)
-    : { settings: {}, files: [], notes: [], rebuildNotes: [] };
+    : { settings: {}, files: [], summary: [], notes: [], rebuildNotes: [] };
   const stack: Record<string, unknown> = {
     ...imported.stack,
     ...added.settings,
@@ -159,6 +159,7 @@ export async function importCluster(sources: string[], options: Options): Promis
       ...stored.notes,
       ...findIgnored(name, files),
     ],
+    releases: added.summary,
     rebuild: verified.rebuild.verdict,
     rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
     oldFiles: unread,
@@ -189,6 +190,7 @@ async function proposeAdditions(
   return {
     settings,
     files: apps.files,
+    summary: apps.summary,
     notes: [...notes, ...apps.notes],
     rebuildNotes: [...apps.rebuildNotes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
   };

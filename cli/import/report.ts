@@ -11,6 +11,8 @@ import { formatBackupStep } from "../next-steps.ts";
 export interface Ending {
   /** What matters for the running cluster. */
   readonly notes: readonly Note[];
+  /** The lines that say how many bootstrap releases were read, and why not the others. */
+  readonly releases: readonly string[];
   /** The path of the file that lists what a rebuild still needs, if the import has written one. */
   readonly rebuildFile?: string;
   readonly rebuild: Rebuild["verdict"];
@@ -58,6 +60,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
     `${nodes}, ${pluralize(differenceCount, "difference")}: ${meaning}`,
+    ...ending.releases,
     formatRebuildLine(name, ending),
     ...(oldFiles.length > 0 ? ["", ...oldFileLines] : []),
     ...(steps.length > 0 ? ["", "Left to do:", ...steps.map(formatStep)] : []),

@@ -61,7 +61,7 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   }
   renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
   writeAtomically(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
-  for (const note of apps.notes) print(note);
+  for (const line of [...apps.summary, ...apps.notes]) print(line);
   const subnets = chooseSubnets(stack.nodes);
   if (subnets) {
     print(

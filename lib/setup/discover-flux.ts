@@ -5,35 +5,42 @@ import { basename, dirname, relative, resolve, sep } from "node:path";
 import { cniName } from "../config/apps/cni.ts";
 import { fieldAt, kindOf, objectNameOf, type SourceDocument } from "../config/apps/documents.ts";
 import { findRoots } from "../config/apps/flux/clusters.ts";
-import {
-  readHelmRelease,
-  releaseNameOf,
-  releaseNamespaceOf,
-} from "../config/apps/flux/helm-release.ts";
+import { readHelmRelease } from "../config/apps/flux/helm-release.ts";
 import { readNamespaceTree } from "../config/apps/flux/namespaces.ts";
 import { Repository } from "../config/apps/flux/repository.ts";
 import { namespaceOf } from "../config/apps/flux/sync.ts";
-import { type FluxContext, FluxTree, substituteAll } from "../config/apps/flux/tree.ts";
+import {
+  type FluxContext,
+  FluxTree,
+  listFailures,
+  substituteAll,
+} from "../config/apps/flux/tree.ts";
 import { buildManifests, isKustomizationFile } from "../config/apps/kustomize.ts";
 import { toObject } from "../config/apps/manifests.ts";
 import { chartReleaseSchema } from "../config/apps/schemas.ts";
-import { releaseKeyOf } from "../config/apps/types.ts";
+import { isNamedLikeTemplate } from "../config/apps/secret-placeholders.ts";
+import { type KubernetesObject, releaseKeyOf } from "../config/apps/types.ts";
+import { causesOf } from "../config/apps/unevaluated.ts";
 import { referencesIn } from "../config/secrets/references.ts";
 import { attempt, UserError } from "../util/errors.ts";
 import { isFolder } from "../util/reader.ts";
 import { dnsLabel, mostCommon } from "../util/strings.ts";
+import { ClusterFiles } from "./cluster-files.ts";
 import { proposeCrdOverlay, proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
 import { findNeededObjects, type NeededObject } from "./flux-secrets.ts";
+import { HelmReleases, helmReleaseVersion } from "./helm-releases.ts";
 import {
   type BootstrapEntry,
   expandHelmfile,
+  hadTemplate,
   inSequence,
   isHelmfile,
   isNamedLikeHelmfile,
+  needsTemplates,
   parseHelmfile,
 } from "./helmfile.ts";
 
-/** References to the user's Flux files. Each has been read successfully, or has a `todo`. */
+/** References to the user's Flux files. */
 export interface FluxProposal {
   /** The content of each `release.yaml`, by `<namespace>/<release>`, in the order found. */
   readonly releases: ReadonlyMap<string, Record<string, unknown>>;
@@ -45,12 +52,13 @@ export interface FluxProposal {
   readonly namespaces: readonly string[];
   /** The names of all releases that were found, including those that are left out. */
   readonly found: readonly string[];
+  /** Why a release that was found could not be read, by `<namespace>/<release>`. */
+  readonly unread: ReadonlyMap<string, string>;
+  /** Why a helmfile may have releases that were not found, by its path. */
+  readonly unreadHelmfiles: ReadonlyMap<string, string>;
   /** What is left out or needs a review, and why. */
   readonly omissions: readonly string[];
 }
-
-/** The releases that Flux needs, in install order. They are proposed even if no helmfile has them. */
-const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];
 
 /** A repository has several clusters, and it is not known which is meant. */
 export class AmbiguousClusterError extends UserError {
@@ -82,11 +90,10 @@ export function discoverFlux(
   const repository = new Repository(projectRoot);
   const cluster = chooseCluster(repository, clusterName, fluxPath);
   const proposal = new Discovery(new FluxTree(repository, { cluster }), clusterName).propose();
-  const isEmpty = !cluster && proposal.found.length + proposal.omissions.length === 0;
+  const { found, omissions, unreadHelmfiles } = proposal;
+  const isEmpty = !cluster && found.length + omissions.length + unreadHelmfiles.size === 0;
   return isEmpty && repository.search(helmReleaseVersion).length === 0 ? undefined : proposal;
 }
-
-const helmReleaseVersion = /apiVersion["']?: *["']?helm\.toolkit\.fluxcd\.io\//;
 
 function chooseCluster(repository: Repository, name: string, fluxPath?: string) {
   const { projectRoot, gitRoot } = repository;
@@ -107,49 +114,44 @@ function chooseCluster(repository: Repository, name: string, fluxPath?: string) 
 class Discovery {
   readonly #tree: FluxTree;
   readonly #repository: Repository;
-  /** As they are written. */
-  readonly #helmReleases: readonly SourceDocument[];
-  readonly #clusterName: string;
+  readonly #files: ClusterFiles;
+  readonly #helmReleases: HelmReleases;
   readonly #omissions: string[] = [];
+  readonly #unreadHelmfiles = new Map<string, string>();
+  readonly #unread = new Map<string, string>();
   /** For each HelmRelease that was read, the folder above its namespace's folder. */
   readonly #namespaceParents: string[] = [];
   /** The objects of the manifests that the proposal refers to. */
-  readonly #objects: { kind: string; metadata: { name: string; namespace?: string } }[] = [];
+  readonly #objects: KubernetesObject[] = [];
 
   constructor(tree: FluxTree, clusterName: string) {
     this.#tree = tree;
     this.#repository = tree.repository;
-    this.#helmReleases = tree.repository
-      .search(helmReleaseVersion)
-      .filter((each) => kindOf(each) === "HelmRelease");
-    this.#clusterName = clusterName;
+    this.#files = new ClusterFiles(tree, clusterName);
+    this.#helmReleases = new HelmReleases(tree, this.#files);
   }
 
   propose(): FluxProposal {
     const folder = this.#tryOrOmit("The helmfile", () => this.#findBootstrapFolder());
     const near = folder ?? this.#repository.projectRoot;
-    const listed = (folder ? this.#readHelmfiles(folder) : []).map((entry) =>
-      entry.crdsOnly ? this.#inFluxNamespace(entry, near) : entry,
+    const listed = this.#helmReleases.withFluxNames(
+      folder ? this.#readHelmfiles(folder) : [],
+      near,
     );
     const entries = new Map(
-      [...listed, ...this.#findEssentialReleases(listed)]
+      [...listed, ...this.#helmReleases.findEssential(listed)]
         // Sort CRD-only entries first, so that a full install of the same release replaces them.
         .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
         .map((entry) => [releaseKeyOf(entry), entry]),
     );
 
-    const releases = new Map<string, Record<string, unknown>>();
-    for (const [key, entry] of entries) {
-      const release = this.#tryOrOmit(key, () => this.#proposeRelease(entry, near));
-      if (release) releases.set(key, release);
-    }
-    for (const [key, release] of releases)
-      release.after = nonEmpty(needsOf(key, entries, releases));
+    const releases = this.#proposeReleases(entries, near);
 
     const { cluster } = this.#tree.settings;
-    const usesFlux = cluster !== undefined || this.#helmReleases.length > 0;
-    const tree = this.#findNamespaceTree();
-    const manifests = folder && (usesFlux || listed.length > 0) ? this.#findSecrets(folder) : [];
+    const usesFlux = cluster !== undefined || this.#helmReleases.written.length > 0;
+    const { tree, files } = this.#findNamespaces([...entries.values()]);
+    const secrets = folder && (usesFlux || listed.length > 0) ? this.#findSecrets(folder) : [];
+    const manifests = [...files, ...secrets];
     const created = this.#objects.filter(({ kind }) => kind === "Namespace");
     const fluxManifests = this.#tryOrOmit("Flux itself", () => this.#findFluxManifests()) ?? [];
     const needed = this.#tryOrOmit("Flux's Secrets", () => findNeededObjects(this.#tree)) ?? [];
@@ -175,6 +177,8 @@ class Discovery {
       fluxManifests,
       namespaces: [...new Set(namespaces)],
       found: [...entries.values()].map(({ name }) => name),
+      unread: this.#unread,
+      unreadHelmfiles: this.#unreadHelmfiles,
       omissions: this.#omissions,
     };
   }
@@ -195,15 +199,21 @@ class Discovery {
 
   /** Returns the entry of `manifests` for an object that Flux needs, or names it as missing. */
   #referToNeeded({ kind, namespace, name, purpose }: NeededObject, near?: string): unknown[] {
+    // Reflector and the replicators copy an object to other namespaces, as its annotations say.
+    const isInNamespace = (metadata: KubernetesObject["metadata"]) =>
+      metadata.namespace === namespace ||
+      Object.keys(metadata.annotations ?? {}).some((key) => /^(reflector|replicator)\./.test(key));
     const isCreated = this.#objects.some(
       ({ kind: other, metadata }) =>
-        other === kind && metadata.name === name && metadata.namespace === namespace,
+        other === kind && metadata.name === name && isInNamespace(metadata),
     );
     if (isCreated) return [];
     const candidates = this.#repository
       .declarationsOf(kind, name)
       .filter((each) => kindOf(each) === kind && (namespaceOf(each) ?? namespace) === namespace);
-    const chosen = attempt(() => this.#choose(candidates, near ?? this.#repository.projectRoot));
+    const chosen = attempt(() =>
+      this.#files.choose(candidates, near ?? this.#repository.projectRoot),
+    );
     if (chosen && !(chosen instanceof UserError) && this.#readManifests(chosen.path, namespace))
       return [{ path: chosen.file, namespace }];
     const how = kind === "Secret" ? ", with op:// references or encrypted with SOPS" : "";
@@ -214,19 +224,43 @@ class Discovery {
     return [];
   }
 
-  /** Returns the folder that has one subfolder per namespace, such as `kubernetes/apps`. */
-  #findNamespaceTree(): string | undefined {
+  /**
+   * Returns the folder that has one subfolder per namespace, such as `kubernetes/apps`. If the
+   * Namespaces are declared elsewhere, it returns the files of the releases' Namespaces instead,
+   * because their labels decide whether a CNI's pods may run.
+   */
+  #findNamespaces(entries: readonly BootstrapEntry[]): { tree?: string; files: string[] } {
+    const { projectRoot } = this.#repository;
     const tree = mostCommon(this.#namespaceParents);
-    if (!tree) return undefined;
-    return this.#tryOrOmit(`The namespace tree ${tree}`, () => {
-      const namespaces = readNamespaceTree(
-        this.#repository,
-        resolve(this.#repository.projectRoot, tree),
-      );
-      const context = this.#createContext("flux.yaml");
-      this.#objects.push(...namespaces.map((each) => toObject(substituteAll(context, each), "")));
-      return tree;
-    });
+    const subject = `The namespace tree ${tree}`;
+    const namespaces = tree
+      ? this.#tryOrOmit(subject, () =>
+          readNamespaceTree(this.#repository, resolve(projectRoot, tree)),
+        )
+      : undefined;
+    const hasManifests = namespaces?.some(({ text }) => text !== "");
+    const names = new Set(entries.filter((each) => !each.crdsOnly).map((each) => each.namespace));
+    const files = hasManifests ? [] : [...names].flatMap((name) => this.#findNamespaceFile(name));
+    if (!namespaces || files.length > 0) return { files: [...new Set(files)] };
+
+    const context = this.#createContext("flux.yaml");
+    const objects = this.#tryOrOmit(subject, () =>
+      namespaces.map((each) => toObject(substituteAll(context, each), "")),
+    );
+    this.#objects.push(...(objects ?? []));
+    return { tree: objects && tree, files };
+  }
+
+  /** Returns the file from which Flux applies a Namespace, if it has nothing but Namespaces. */
+  #findNamespaceFile(name: string): string[] {
+    const found = attempt(() => this.#tree.find({ kind: "Namespace", name }));
+    if (!found || found instanceof UserError) return [];
+    const { path, file } = found.document;
+    const written = this.#repository.documentsIn(path);
+    const isUsable =
+      written.every((each) => kindOf(each) === "Namespace") &&
+      written.some((each) => objectNameOf(each) === name);
+    return isUsable && this.#readManifests(path, "") ? [file] : [];
   }
 
   #findBootstrapFolder(): string | undefined {
@@ -245,85 +279,50 @@ class Discovery {
     const folders =
       withHelmfile.length > 0 ? withHelmfile : foldersOf((file) => file.includes("/bootstrap/"));
     const candidates = [...new Set(folders)].map((path) => ({ path }));
-    return this.#choose(candidates, projectRoot)?.path;
+    return this.#files.choose(candidates, projectRoot)?.path;
   }
 
   /** helmfile runs the files of a `helmfile.d`, and those that a file lists, in sequence. */
   #readHelmfiles(folder: string): BootstrapEntry[] {
-    const read = <T>(path: string, action: (repository: Repository, path: string) => T[]) =>
-      this.#tryOrOmit(this.#relativePath(path), () => action(this.#repository, path)) ?? [];
-    const paths = this.#filesIn(folder)
+    const read = <T>(path: string, action: (repository: Repository, path: string) => T[]) => {
+      const result = attempt(() => action(this.#repository, path));
+      if (!(result instanceof UserError)) return result;
+      this.#unreadHelmfiles.set(this.#relativePath(path), result.message);
+      return [];
+    };
+    const paths = this.#files
+      .textsIn(folder)
       .filter(([path, text]) => isHelmfile(path, text))
       .map(([path]) => path);
     const expanded = new Map(paths.map((path) => [path, read(path, expandHelmfile)]));
     const listed = [...expanded.values()].flatMap((files) => files.slice(0, -1));
+    const parse = (path: string) => {
+      const entries = read(path, parseHelmfile);
+      const named = entries.filter((entry) => !hadTemplate(releaseKeyOf(entry)));
+      if (named.length < entries.length)
+        this.#unreadHelmfiles.set(this.#relativePath(path), needsTemplates);
+      return named;
+    };
     const runs = Map.groupBy(
       paths.filter((path) => !listed.includes(path)),
       (path) => (basename(dirname(path)) === "helmfile.d" ? dirname(path) : path),
     );
     return [...runs.values()].flatMap((run) =>
-      inSequence(
-        run.flatMap((path) => expanded.get(path) ?? []).map((path) => read(path, parseHelmfile)),
-      ),
+      inSequence(run.flatMap((path) => expanded.get(path) ?? []).map(parse)),
     );
   }
 
-  #findEssentialReleases(listed: readonly BootstrapEntry[]): BootstrapEntry[] {
-    const found: BootstrapEntry[] = [];
-    let previous: BootstrapEntry | undefined;
-    for (const pattern of essentialNames) {
-      const isWanted = (name: string) => pattern.test(name);
-      const known = listed.find(({ name, crdsOnly }) => isWanted(name) && !crdsOnly);
-      const [document] = known ? [] : this.#findHelmReleases(isWanted);
-      if (document) {
-        const name = releaseNameOf(document);
-        const namespace =
-          releaseNamespaceOf(document) ?? (name.includes("flux") ? "flux-system" : "kube-system");
-        const needs = previous ? [releaseKeyOf(previous)] : [];
-        found.push({ namespace, name, needs, crdsOnly: false, manifests: [], otherHooks: [] });
-      }
-      previous = known ?? (document ? found.at(-1) : previous);
+  #proposeReleases(entries: ReadonlyMap<string, BootstrapEntry>, near: string) {
+    const releases = new Map<string, Record<string, unknown>>();
+    for (const [key, entry] of entries) {
+      const release = attempt(() => this.#proposeRelease(entry, near));
+      const problem = release instanceof UserError ? release.message : release.todo;
+      if (problem) this.#unread.set(key, String(problem));
+      if (!(release instanceof UserError)) releases.set(key, release);
     }
-    return found;
-  }
-
-  /**
-   * Returns the HelmReleases that Flux applies under a release name. If a broken Kustomization may
-   * apply one, it is returned as it is written, so that reading it reports the cause.
-   */
-  #findHelmReleases(isWanted: (name: string) => boolean): SourceDocument[] {
-    const written = this.#helmReleases.filter((each) =>
-      [releaseNameOf(each), objectNameOf(each) ?? ""].some(isWanted),
-    );
-    const paths = [...new Set(written.map(({ path }) => path))];
-    const applied = attempt(() => {
-      const { found, failures } = this.#tree.builtFrom(paths, "HelmRelease", (object) =>
-        isWanted(releaseNameOf(this.#tree.resolve(object))),
-      );
-      if (failures.length > 0) return written;
-      return found.map((object) => {
-        const document = this.#tree.resolve(object);
-        // A patch can erase an object's origin.
-        const origin = written.find(({ path }) => object.sync?.files.has(path));
-        return paths.includes(document.path) || !origin
-          ? document
-          : { ...origin, content: document.content };
-      });
-    });
-    return applied instanceof UserError ? written : applied;
-  }
-
-  #chooseHelmRelease(entry: BootstrapEntry, near: string): SourceDocument | undefined {
-    const named = this.#findHelmReleases((name) => name === entry.name);
-    const inNamespace = named.filter((each) => releaseNamespaceOf(each) === entry.namespace);
-    return this.#choose(inNamespace.length > 0 ? inNamespace : named, near);
-  }
-
-  /** CRDs have no namespace, so a helmfile that takes only those works with any. */
-  #inFluxNamespace(entry: BootstrapEntry, near: string): BootstrapEntry {
-    const document = attempt(() => this.#chooseHelmRelease(entry, near));
-    if (!document || document instanceof UserError) return entry;
-    return { ...entry, namespace: releaseNamespaceOf(document) ?? entry.namespace };
+    for (const [key, release] of releases)
+      release.after = nonEmpty(needsOf(key, entries, releases));
+    return releases;
   }
 
   #proposeRelease(entry: BootstrapEntry, near: string): Record<string, unknown> {
@@ -333,9 +332,11 @@ class Discovery {
     const lifecycle = entry.crdsOnly ? "crds" : "bootstrap";
     const cni = (!entry.crdsOnly && cniName.test(entry.name)) || undefined;
     for (const command of entry.otherHooks)
-      this.#omissions.push(`A hook of ${key} is left out: ${command.split("\n")[0]}`);
+      this.#omissions.push(
+        `A hook of ${key} is left out: ${command.split("\n")[0]?.replaceAll("__template__", "{{…}}")}`,
+      );
 
-    const document = this.#chooseHelmRelease(entry, near);
+    const document = this.#helmReleases.choose(entry, near);
     if (!document) return this.#proposeChart(entry, { lifecycle, cni });
 
     const manifests = entry.manifests
@@ -346,20 +347,33 @@ class Discovery {
     const [, tree] =
       new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];
     if (tree) this.#namespaceParents.push(tree);
+    return { ...release, ...this.#proposeValues(entry, document) };
+  }
 
+  /** Reads a HelmRelease, and returns the keys with which the first install follows the helmfile. */
+  #proposeValues(entry: BootstrapEntry, document: SourceDocument) {
+    const key = releaseKeyOf(entry);
     const context = this.#createContext(`${key}/release.yaml`);
     const readAs = (lifecycle: "crds" | "bootstrap") =>
       attempt(() => readHelmRelease(context, document.path, { ...entry, lifecycle }));
-    const read = readAs(lifecycle);
-    if (read instanceof UserError) return { ...release, todo: read.message };
+    const read = readAs(entry.crdsOnly ? "crds" : "bootstrap");
+    if (read instanceof UserError) {
+      this.#unread.set(key, listFailures(causesOf(read)));
+      if (!entry.crdsOnly && entry.values && entry.values.kind !== "helm-release")
+        this.#omissions.push(
+          `${key} gets the HelmRelease's values. Compare them with the helmfile's, and add any ` +
+            "difference to values in its release.yaml",
+        );
+      return undefined;
+    }
     // A CRD-only helmfile rarely has values, and the HelmRelease's decide which CRDs Flux installs.
     const isPartial = () =>
       fieldAt(document.content, "spec.valuesFrom") && readAs("bootstrap") instanceof UserError;
-    if (entry.crdsOnly && !isPartial()) return release;
+    if (entry.crdsOnly && !isPartial()) return undefined;
     const propose = entry.crdsOnly ? proposeCrdOverlay : proposeOverlay;
     const { keys, note } = propose(this.#repository, entry.values, read.values);
     if (note) this.#omissions.push(`${key} ${note}`);
-    return { ...release, ...keys };
+    return keys;
   }
 
   /** Declares the chart of a release that has no HelmRelease. */
@@ -378,7 +392,8 @@ class Discovery {
   #findSecrets(folder: string): unknown[] {
     // In any other folder, the Secrets may have nothing to do with bootstrapping.
     if (!folder.endsWith(`${sep}bootstrap`)) return [];
-    const paths = this.#filesIn(folder)
+    const paths = this.#files
+      .textsIn(folder)
       .filter(([, text]) => /^kind: Secret\b/m.test(text))
       .map(([path]) => this.#repository.outermostIncluding(path, folder))
       .map((path) => (isKustomizationFile(path) ? dirname(path) : path));
@@ -397,7 +412,7 @@ class Discovery {
   #readManifests(path: string, namespace: string): readonly SourceDocument[] | undefined {
     return this.#tryOrOmit(this.#relativePath(path), () => {
       if (!existsSync(path)) throw new UserError("it does not exist.");
-      if (/\{[{%]/.test(this.#repository.texts.get(path) ?? "") && !/\.ya?ml$/.test(path))
+      if (isNamedLikeTemplate(path) && /\{[{%]/.test(this.#repository.texts.get(path) ?? ""))
         throw new UserError("it is a template. Write plain YAML with op:// or SOPS values.");
       const { objects, sources } = buildManifests(this.#repository.projectRoot, path);
       for (const [file, text] of new Map(sources.map(({ file, text }) => [file, text])))
@@ -408,22 +423,6 @@ class Discovery {
       );
       return objects;
     });
-  }
-
-  /** Picks a candidate: preferably with the cluster's name in its path, then closest to `near`. */
-  #choose<T extends { path: string }>(candidates: readonly T[], near: string): T | undefined {
-    const named = candidates.filter(({ path }) =>
-      relative(this.#repository.gitRoot, path).split(sep).includes(this.#clusterName),
-    );
-    const distance = ({ path }: T) => relative(near, path).split(`..${sep}`).length;
-    const pool = named.length > 0 ? named : candidates;
-    const shortest = Math.min(...pool.map(distance));
-    const nearest = pool.filter((each) => distance(each) === shortest);
-    const best = [...new Map(nearest.map((each) => [each.path, each])).values()];
-    if (best.length <= 1) return best[0];
-    throw new UserError(
-      `it could be ${best.map(({ path }) => this.#relativePath(path)).join(" or ")}.`,
-    );
   }
 
   /** Records a UserError as an omission instead of throwing it. */
@@ -437,11 +436,6 @@ class Discovery {
   /** Creates a context that discards warnings. Validating the new stack shows them later. */
   #createContext(file: string): FluxContext {
     return { tree: this.#tree, file, substitute: {}, warn: () => {} };
-  }
-
-  /** Returns the path and text of the YAML files in a folder. */
-  #filesIn(folder: string): [string, string][] {
-    return [...this.#repository.texts].filter(([path]) => !relative(folder, path).startsWith(".."));
   }
 
   #relativePath(path: string): string {

@@ -1,9 +1,10 @@
 /** Reads the outline of bootstrap helmfiles: their releases, order, values and hooks. */
-import { basename, dirname, join, matchesGlob, resolve } from "node:path";
+import { basename, dirname, join, matchesGlob, relative, resolve } from "node:path";
 import { fieldAt, listAt, mappingAt, stringAt } from "../config/apps/documents.ts";
 import type { Repository } from "../config/apps/flux/repository.ts";
 import { looksRemote } from "../config/apps/run-kustomize.ts";
 import { releaseKeyOf } from "../config/apps/types.ts";
+import { attempt, UserError } from "../util/errors.ts";
 import { isMapping } from "../util/values.ts";
 import { parseDocuments } from "../util/yaml.ts";
 
@@ -39,13 +40,22 @@ export const isNamedLikeHelmfile = (file: string) => /helmfile.*\.ya?ml(\.gotmpl
 export const isHelmfile = (file: string, text: string) =>
   isNamedLikeHelmfile(file) && /^(releases|helmfiles):/m.test(text);
 
+/** Why the releases of some helmfiles are not known. */
+export const needsTemplates = "Its templates decide what it lists, and phoebe does not run them.";
+
+/** Whether a text had a template, of which the outline has only a marker. */
+export const hadTemplate = (text: string) => text.includes("__template__");
+
 /** Parses a helmfile without running its templates, which can execute commands. */
-function parseOutline({ texts }: Repository, path: string): unknown[] {
-  const yaml = (texts.get(path) ?? "")
+function parseOutline({ texts, projectRoot }: Repository, path: string): unknown[] {
+  const text = texts.get(path) ?? "";
+  const yaml = text
     .replace(/\{\{-? *\.Release\.(Name|Namespace) *-?\}\}/g, "__$1__")
     .replace(/^ *\{\{.*\}\} *$/gm, "")
     .replace(/\{\{.*?\}\}/gs, "__template__");
-  return parseDocuments(path, yaml).map(({ content }) => content);
+  const documents = attempt(() => parseDocuments(relative(projectRoot, path), yaml));
+  if (!(documents instanceof UserError)) return documents.map(({ content }) => content);
+  throw yaml === text ? documents : new UserError(needsTemplates);
 }
 
 /**
@@ -157,7 +167,8 @@ function classifyHooks(folder: string, commands: readonly string[]) {
     [...command.matchAll(/ (?:--filename|--kustomize|-[fk])[= ](\S+)/g)].map(
       ([, path = ""]) => path,
     );
-  const isPath = (argument: string) => argument !== "-" && !looksRemote(argument);
+  const isPath = (argument: string) =>
+    argument !== "-" && !looksRemote(argument) && !hadTemplate(argument);
   const isApply = (command: string) => /^kubectl\b.* apply /.test(command);
   const appliesPaths = (command: string) => isApply(command) && argumentsOf(command).every(isPath);
   const onlyWaits = (command: string) =>

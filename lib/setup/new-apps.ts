@@ -5,6 +5,7 @@ import { stringify } from "yaml";
 import { cniName } from "../config/apps/cni.ts";
 import { attempt, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
+import { pluralize } from "../util/strings.ts";
 import { withoutAnchors } from "../util/yaml.ts";
 import { AmbiguousClusterError, discoverFlux, type FluxProposal } from "./discover-flux.ts";
 import { schemaComment, starterApps } from "./project.ts";
@@ -13,12 +14,16 @@ import { schemaComment, starterApps } from "./project.ts";
 export interface NewApps {
   /** By path in `stacks/<name>/`. */
   readonly files: readonly [path: string, text: string][];
+  /** How many bootstrap releases were read, and why not the others. Each entry is a line. */
+  readonly summary: readonly string[];
   readonly notes: readonly string[];
   /** Whether Flux's files declare the CNI. */
   readonly hasCni: boolean;
   /** Whether Flux's files declare CoreDNS. */
   readonly hasCoreDns: boolean;
 }
+
+const noApps: NewApps = { files: [], summary: [], notes: [], hasCni: false, hasCoreDns: false };
 
 /**
  * Returns references to the repository's Flux manifests, if it has any.
@@ -43,7 +48,7 @@ export function appsForNewCluster(root: string, clusterName: string): NewApps {
     const note =
       `None of Flux's folders (${proposal.folders.join(", ")}) is named ${clusterName}, so the ` +
       `stack gets phoebe's default apps. See ${docLink("guides/use-your-flux-repository.md")}`;
-    return { files: starterApps(root), notes: [note], hasCni: false, hasCoreDns: false };
+    return { ...noApps, files: starterApps(root), notes: [note] };
   }
   if (proposal instanceof UserError) throw proposal;
   const apps = formatProposal(root, proposal);
@@ -78,7 +83,7 @@ const namesIn = ({ found, fluxManifests }: FluxProposal) => [
 ];
 
 function formatProposal(root: string, proposal: FluxProposal | undefined): NewApps {
-  if (!proposal) return { files: [], notes: [], hasCni: false, hasCoreDns: false };
+  if (!proposal) return noApps;
   const { releases, flux, fluxManifests, namespaces, found, omissions } = proposal;
   const format = (path: string, schema: "release" | "flux", content: object): [string, string] => [
     path,
@@ -101,13 +106,30 @@ function formatProposal(root: string, proposal: FluxProposal | undefined): NewAp
     files.push(format("apps/flux.yaml", "flux", withFlux(flux)));
   for (const name of namespaces)
     files.push([`apps/${name}/namespace.yaml`, stringify({ metadata: { name } })]);
-  const summary =
-    `Searched the repository, and read ${complete.length} of ${found.length} bootstrap releases. ` +
-    `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
+  const review = `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
   return {
     files,
-    notes: [...(files.length > 0 ? [summary] : []), ...omissions],
+    summary: summarize(proposal),
+    notes: [...(files.length > 0 ? [review] : []), ...omissions],
     hasCni: found.some((name) => cniName.test(name)),
     hasCoreDns: found.some((name) => name.endsWith("coredns")),
   };
+}
+
+/** Counts the releases, and gives each cause once, because many releases can have the same. */
+function summarize({ found, unread, unreadHelmfiles }: FluxProposal): string[] {
+  const count =
+    found.length > 0
+      ? `Read ${found.length - unread.size} of ${pluralize(found.length, "bootstrap release")}.`
+      : "Found no bootstrap release in the repository.";
+  const explain = (subject: string, cause: string) =>
+    `  Not read: ${subject}\n${cause.replace(/^/gm, "    ")}`;
+  const byCause = Map.groupBy(unread.keys(), (key) => unread.get(key) ?? "");
+  const advice =
+    "The CNI, CoreDNS and Flux are found without it. Add its other releases and hooks.";
+  return [
+    count,
+    ...[...byCause].map(([cause, keys]) => explain(keys.join(", "), cause)),
+    ...[...unreadHelmfiles].map(([path, cause]) => explain(path, `${cause}\n${advice}`)),
+  ];
 }

@@ -13,7 +13,7 @@ import { locate, type SourceDocument } from "./documents.ts";
  * - `include`: such a file, or the folder of another kustomization.
  * - `source`: a generator's `[<key>=]<file>`.
  * - `patch`: a patch, inline or in a file.
- * - `plugin`: the configs of built-in plugins, inline or in a file.
+ * - `plugin`: the configs of built-in plugins, inline, in a file, or built from a folder.
  */
 type Role = "file" | "include" | "source" | "patch" | "plugin";
 

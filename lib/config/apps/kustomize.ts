@@ -19,6 +19,7 @@ import { parseKustomization } from "./kustomization-schema.ts";
 import {
   findKustomization,
   kustomizationFiles,
+  type Layout,
   resolveEntry,
   runKustomize,
 } from "./run-kustomize.ts";
@@ -46,10 +47,14 @@ export const isManifestFile = (name: string): boolean => /\.(ya?ml|json)$/.test(
 export const isKustomizationFile = (path: string) => kustomizationFiles.includes(basename(path));
 
 /** Returns the absolute paths that a kustomization includes. Remote ones do not exist on disk. */
-export const includedPaths = ({ path, content }: SourceDocument) =>
+export const includedPaths = (kustomization: SourceDocument, layout?: Layout) =>
   includeKeys
-    .flatMap((key) => listAt(content, key))
-    .map((entry) => resolve(dirname(path), String(entry)));
+    .flatMap((key) => listAt(kustomization.content, key).map(String))
+    .flatMap((entry) =>
+      layout
+        ? (layout.locate(kustomization, entry) ?? [])
+        : resolve(dirname(kustomization.path), entry),
+    );
 
 /** The state of one {@link buildManifests}. */
 interface Walk {

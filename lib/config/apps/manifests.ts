@@ -7,6 +7,7 @@ import { isMapping } from "../../util/values.ts";
 import { isReference, type SecretsByReference } from "../secrets/references.ts";
 import { fieldAt, fieldError, type SourceDocument, stringAt } from "./documents.ts";
 import { findPulumiSyntax } from "./pulumi-syntax.ts";
+import { assertNoPlaceholders } from "./secret-placeholders.ts";
 import type { KubernetesObject, Manifests } from "./types.ts";
 
 /**
@@ -54,6 +55,7 @@ export function toObject(document: SourceDocument, defaultNamespace: string): Ku
   const [problem] = findPulumiSyntax(object);
   if (problem) throw fieldError(document, problem.path, problem.detail);
   assertReferencesAreInSecret(document, object);
+  assertNoPlaceholders(document);
   const { namespace = defaultNamespace, ...metadata } = object.metadata;
   for (const [key, value] of Object.entries({ name: metadata.name, namespace })) {
     // As the API server's rule for every kind. Such a name would lead to another API path.

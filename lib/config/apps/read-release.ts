@@ -46,6 +46,8 @@ export function readRelease(
   }
 
   const content = readPlainYaml(reading.root, file);
+  // A HelmRelease is evaluated in every run, which finds out whether a problem still exists.
+  if ("helmRelease" in content) return readFluxRelease(reading, { file, content, location });
   const { todo } = parseWith(todoSchema, content, file);
   if (todo) {
     const detail = `is skipped until you resolve and delete its todo: ${todo}`;
@@ -54,8 +56,7 @@ export function readRelease(
       { type: "incomplete-release", release: { ...location, problem: { path: file, detail } } },
     ];
   }
-  const read = "helmRelease" in content ? readFluxRelease : readChartRelease;
-  return read(reading, { file, content, location });
+  return readChartRelease(reading, { file, content, location });
 }
 
 /** Reads a release that names its chart, and has its values in files. */

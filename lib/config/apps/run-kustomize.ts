@@ -38,6 +38,14 @@ export const findKustomization = (folder: string) =>
 /** Whether a kustomization's entry looks like a URL or a git repository. */
 export const looksRemote = (entry: string) => /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
 
+/** Says where a kustomization's entries lead if Flux rearranges the repository's files. */
+export interface Layout {
+  /** Differs between any two layouts. */
+  readonly id: string;
+  /** Returns the absolute path that an entry stands for, unless the entry leads to nothing. */
+  locate(kustomization: SourceDocument, entry: string): string | undefined;
+}
+
 /**
  * Returns the absolute path of an existing file or folder that a kustomization names.
  *
@@ -49,21 +57,23 @@ export function resolveEntry(
   kustomization: SourceDocument,
   key: string,
   entry: string,
+  layout?: Layout,
 ): string {
   const refuse = (reason: string) => fieldError(kustomization, key, `${entry} ${reason}`);
   if (isAbsolute(entry)) throw refuse("must be a relative path within the git repository");
   try {
     // Like kustomize, start from the real folder of the kustomization.
     const folder = resolveInRepository(root, dirname(kustomization.path));
-    const path = resolveInRepository(root, resolve(folder, entry));
-    if (exists(path)) return path;
+    const named = layout ? layout.locate(kustomization, entry) : resolve(folder, entry);
+    const path = named && resolveInRepository(root, named);
+    if (path && exists(path)) return path;
   } catch (error) {
     throw error instanceof UnreadableError ? refuse(error.reason) : error;
   }
   throw refuse(
     looksRemote(entry)
       ? "is remote, and is not fetched. Copy it into the repository"
-      : "does not exist",
+      : `does not exist${layout ? " in the ArtifactGenerator's artifact" : ""}`,
   );
 }
 
@@ -78,6 +88,9 @@ interface BuildOptions {
   readonly objects?: readonly object[];
   /** Leaves out remote resources, which only add objects. A remote component is still refused. */
   readonly skipRemoteResources?: boolean;
+  readonly layout?: Layout;
+  /** Whether the objects are the configs of another kustomization's plugins. */
+  readonly buildsPlugins?: boolean;
 }
 
 /**
@@ -209,7 +222,8 @@ class Copy {
   /** Copies what an entry names, and returns the entry that names the copy. */
   #addEntry(owner: Owner, { role, key, text }: PathEntry): string {
     const { kustomization } = owner;
-    const locate = (entry: string) => resolveEntry(this.#root, kustomization, key, entry);
+    const locate = (entry: string) =>
+      resolveEntry(this.#root, kustomization, key, entry, this.#options.layout);
     const isInline = /^\s*\{|\n/.test(text);
     switch (role) {
       case "file":
@@ -229,11 +243,21 @@ class Copy {
           ? parseDocuments(kustomization.file, text, { kubernetes: true })
               .filter(({ content }) => content !== null)
               .map(({ content }) => ({ ...kustomization, content }))
-          : readDocuments(this.#root, locate(text));
+          : this.#readPluginConfigs(locate(text));
         const encoded = configs.map((config) => this.#encode(owner, parsePluginConfig(config)));
         return this.#write(owner, configs[0]?.file ?? key, encoded.join("\n---\n"));
       }
     }
+  }
+
+  /** A folder is built here, so that its configs are checked like those in a file. */
+  #readPluginConfigs(path: string): SourceDocument[] {
+    const { layout, buildsPlugins } = this.#options;
+    const file = buildsPlugins ? undefined : findKustomization(path);
+    const [kustomization] = file ? readDocuments(this.#root, file) : [];
+    if (!kustomization) return readDocuments(this.#root, path);
+    const built = runKustomize(this.#root, kustomization, { layout, buildsPlugins: true });
+    return built.map((each) => each.read());
   }
 
   #addInclude(owner: Owner, key: string, path: string): string {
@@ -250,6 +274,9 @@ class Copy {
 
   #addFile(owner: Owner, path: string): string {
     const [file, bytes] = [relative(this.#root, path), readBytes(this.#root, path)];
+    // kustomize runs a plugin with this annotation, but omits its config from a build's output.
+    if (this.#options.buildsPlugins && bytes.includes("config.kubernetes.io/local-config"))
+      throw new UserError(`${file}: phoebe cannot read a folder's plugin that has local-config.`);
     const name = this.#write(owner, file, bytes);
     this.#sources.set(name, { path, file, text: bytes.toString(), line: 1, content: undefined });
     return name;

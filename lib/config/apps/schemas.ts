@@ -31,7 +31,7 @@ export const todoSchema = z.object({
     .optional()
     .describe(
       "What `phoebe import` could not fill in. phoebe skips the release until you delete this " +
-        "key",
+        "key. Beside `helmRelease`, the key has no effect",
     ),
 });
 

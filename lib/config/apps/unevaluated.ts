@@ -33,7 +33,7 @@ export function asUnevaluated(part: FluxPart, error: UserError): Declaration {
 }
 
 /** Splits an error into its causes, which the errors of many releases may have in common. */
-function causesOf(error: Error): string[] {
+export function causesOf(error: Error): string[] {
   if (Array.isArray(error.cause)) return error.cause.flatMap(causesOf);
   return error instanceof SearchError ? [...error.failures] : [error.message];
 }

@@ -3,7 +3,8 @@ import { matchesAny } from "../../util/strings.ts";
 
 const secretContents = [
   /PRIVATE KEY-|AGE-SECRET-KEY-/,
-  /\bkind"?: *["']?Secret\b/,
+  // A Secret, as opposed to a reference to one, which has no data.
+  /^(?=.*\bkind"?: *["']?Secret\b).*\b(data|stringData)\b/s,
   // A password in a URL.
   /:\/\/[^/\s:@]*:[^/\s@]+@/,
   // Registry credentials for Docker and containerd.
@@ -27,6 +28,10 @@ const secretWords = [
 /** A key that refers to a secret or configures its use, such as `secretName` or `tokenFile`. */
 const referringKey = /(name|namespace|ref|file|path|dir|seconds|ttl)$/i;
 
+/** A flag that takes the name of a Kubernetes Secret, such as `--sops-age-secret=sops-age`. */
+const flagNamingSecret =
+  /--([\w-]*-)?(sops-\w+|tls|ssl|ca|certs?|certificate|pull|config|kubeconfig|credentials|existing)-secrets?=([a-z0-9.-]+\/)?[a-z0-9.-]+(?![^\s"',\]}\\])/g;
+
 /** A boolean, nothing, a variable, or the start of a nested mapping. */
 const harmlessValue =
   /^(["']?(true|false|null|\$[({]\w+[)}]|)["']?\s*([,}]|$)|\[\]|\{\}|[-[{ ]*"?[\w./-]+"?:(\s|$))/;
@@ -41,7 +46,8 @@ const variable = /\bname"?: *["']?([\w-]+)["']?,?\s+"?value"?:\s*(.*)/g;
 export function seemsToContainSecret(text: string): boolean {
   const decoded = text.replace(encodedPem, (pem) => Buffer.from(pem, "base64").toString());
   if (matchesAny(secretContents, decoded)) return true;
-  return [...text.matchAll(assignment), ...text.matchAll(variable)].some(
+  const assignments = text.replace(flagNamingSecret, "").matchAll(assignment);
+  return [...assignments, ...text.matchAll(variable)].some(
     ([, key = "", value = ""]) =>
       matchesAny(secretWords, key) && !referringKey.test(key) && !harmlessValue.test(value),
   );

@@ -25,6 +25,8 @@ export interface RunningRelease {
 /** The files of an apps folder by path in `stacks/<name>/`, and what to tell the user. */
 interface ImportedApps {
   readonly files: readonly [path: string, text: string][];
+  /** How many bootstrap releases were read, and why not the others. */
+  readonly summary: readonly string[];
   readonly notes: readonly Note[];
   /** What matters only for a rebuild. */
   readonly rebuildNotes: readonly Note[];
@@ -58,7 +60,9 @@ export function importApps(root: string, name: string, cluster: Cluster): Import
       path: key,
       detail: "is left out, because Talos deploys this add-on",
     })),
-    ...apps.notes.map((detail) => ({ path, detail })),
+    ...[...(apps.files.length > 0 ? [apps.summary.join("\n")] : []), ...apps.notes].map(
+      (detail) => ({ path, detail }),
+    ),
   ];
   const { config, cni, coreDns, secrets } = cluster;
   const running = [
@@ -67,6 +71,7 @@ export function importApps(root: string, name: string, cluster: Cluster): Import
   ].map((release) => declareRunning(root, name, release, secrets));
   return {
     files: [apps, ...running].flatMap(({ files }) => files),
+    summary: apps.summary,
     notes: running.flatMap(({ notes }) => notes),
     rebuildNotes,
   };
@@ -90,7 +95,12 @@ function withoutReleases(proposal: FluxProposal, keys: readonly string[]): FluxP
       return [key, { ...release, after: after.length > 0 ? after : undefined }] as const;
     });
   const isKept = (name: string) => !keys.some((key) => key.endsWith(`/${name}`));
-  return { ...proposal, releases: new Map(releases), found: proposal.found.filter(isKept) };
+  return {
+    ...proposal,
+    releases: new Map(releases),
+    found: proposal.found.filter(isKept),
+    unread: new Map([...proposal.unread].filter(([key]) => !keys.includes(key))),
+  };
 }
 
 /** Helm does not record where a chart came from. */
@@ -106,7 +116,7 @@ function declareRunning(
   stack: string,
   release: RunningRelease & { readonly cni?: boolean },
   secrets: readonly string[],
-): Omit<ImportedApps, "rebuildNotes"> {
+): Pick<ImportedApps, "files" | "notes"> {
   const { chart, version, cni } = release;
   const folder = `apps/${releaseKeyOf(release)}`;
   const repository = repositories.get(chart);

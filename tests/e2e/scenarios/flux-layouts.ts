@@ -120,12 +120,16 @@ function namespaceFolder(namespace: string, releases: Record<string, object>): F
     [
       `${folder}/${name}/app/helmrelease.yaml`,
       yaml(
-        source(
-          "OCIRepository",
+        helmRelease(
           { name },
-          { url: `oci://charts.invalid/${name}`, ref: { tag: "1.0.0" } },
+          {
+            chart: {
+              kind: "OCIRepository",
+              spec: { url: `oci://charts.invalid/${name}`, ref: { tag: "1.0.0" } },
+            },
+            values,
+          },
         ),
-        helmRelease({ name }, { chartRef: { kind: "OCIRepository", name }, values }),
       ),
     ],
   ]);
@@ -137,7 +141,7 @@ function namespaceFolder(namespace: string, releases: Record<string, object>): F
   };
 }
 
-/** flux-operator, one folder per namespace, and helmfiles that install the CRDs and the first apps. */
+/** flux-operator, inline charts, one folder per namespace, and helmfiles for the first apps. */
 const withOperator: Layout = {
   name: "operator",
   address: "10.190.1.11",

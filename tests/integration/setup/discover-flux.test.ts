@@ -151,3 +151,75 @@ spec: { target: { name: settings } }`;
     expect(named.releases[0]?.values).toEqual({ cluster: "home" });
   });
 });
+
+describe("a repository with FluxInstances", () => {
+  const instance = (name: string, path: string) =>
+    JSON.stringify({
+      apiVersion: "fluxcd.controlplane.io/v1",
+      kind: "FluxInstance",
+      metadata: { name, namespace: "flux-system" },
+      spec: { sync: { kind: "GitRepository", path } },
+    });
+  const applying = (path: string, spec: object = {}) =>
+    fluxKustomization({ path, ...spec }, { name: path.replaceAll("/", "-") });
+  const cilium = joined(source(), helmRelease({}, { name: "cilium", namespace: "cilium" }));
+  const at = (folder: string) => (root: string, name: string) =>
+    fluxApps(root, name, undefined, folder);
+  const objectsOf = ({ manifests }: ReturnType<typeof propose>) =>
+    manifests.flatMap(({ objects }) => objects);
+
+  test.each([
+    ["that Flux applies", "[cilium.yaml, photos/ks.yaml]"],
+    ["that is switched off", "[cilium.yaml]"],
+  ])("takes an app %s, and that lists its own ks.yaml, for no cluster", (_, resources) => {
+    const { summary } = propose({
+      "instance.yaml": instance("flux", "main"),
+      "main/kustomization.yaml": `resources: ${resources}`,
+      "main/cilium.yaml": cilium,
+      "main/photos/ks.yaml": applying("main/photos"),
+      "main/photos/kustomization.yaml": "resources: [ks.yaml]",
+    });
+    expect(summary).toEqual(["Read 1 of 1 bootstrap release."]);
+  });
+
+  const cluster = (name: string) => ({
+    [`clusters/${name}/ks.yaml`]: applying(`${name}-apps`, {
+      postBuild: { substitute: { FOLDER: `clusters/${name}` } },
+    }),
+    [`${name}-apps/instance.yaml`]: instance(name, variable("FOLDER")),
+    [`bootstrap/${name}/key.yaml`]: secret.replace("name: key", `name: ${name}`),
+  });
+
+  test.each(["one", "two"])("gives the cluster %s only its own instance and Secrets", (name) => {
+    const proposal = propose({ ...cluster("one"), ...cluster("two") }, at(`clusters/${name}`));
+    expect(objectsOf(proposal)).toMatchObject([
+      { kind: "Secret", metadata: { name } },
+      { kind: "FluxInstance", spec: { sync: { path: `clusters/${name}` } } },
+    ]);
+  });
+
+  test("finds a release's Namespace outside the folder of the apps", () => {
+    const labels = { "pod-security.kubernetes.io/enforce": "privileged" };
+    const proposal = propose({
+      "main/instance.yaml": instance("flux", "main"),
+      "main/ks.yaml": applying("apps/cilium/app"),
+      "main/namespace.yaml": manifest("Namespace", { name: "cilium", labels }),
+      "apps/cilium/app/hr.yaml": cilium,
+    });
+    expect(objectsOf(proposal)[0]).toMatchObject({ metadata: { name: "cilium", labels } });
+  });
+
+  test("creates no second Secret where a controller copies the first", () => {
+    const annotations = { "reflector.v1.k8s.emberstack.com/reflection-auto-enabled": "true" };
+    const substituteFrom = [{ kind: "Secret", name: "vars" }];
+    const proposal = propose({
+      "main/instance.yaml": instance("flux", "main"),
+      "main/ks.yaml": applying("other", { postBuild: { substituteFrom } }),
+      "other/a.yaml": manifest("ConfigMap", { name: "a" }),
+      "bootstrap/kustomization.yaml": "{ namespace: system, resources: [vars.yaml] }",
+      "bootstrap/vars.yaml": manifest("Secret", { name: "vars", annotations }),
+    });
+    const secrets = objectsOf(proposal).filter(({ kind }) => kind === "Secret");
+    expect(secrets.map(identityOf)).toEqual(["Secret/system/vars"]);
+  });
+});

@@ -57,7 +57,7 @@ function propose(files: Files, discover = fluxApps) {
 }
 
 test("the releases and their order come from a helmfile, and versions stay in Flux's files", () => {
-  const { releases, files, notes } = propose(repositoryFiles);
+  const { releases, files, summary } = propose(repositoryFiles);
   expect(releases).toMatchObject([
     { name: "monitor", lifecycle: "crds" },
     { name: "cilium", cni: true, version: "1.2.3" },
@@ -65,7 +65,7 @@ test("the releases and their order come from a helmfile, and versions stay in Fl
     { name: "flux", after: ["tools/greeter"] },
   ]);
   expect(files.join()).not.toContain("1.2.3");
-  expect(notes).toEqual([expect.stringContaining("4 of 4")]);
+  expect(summary).toEqual(["Read 4 of 4 bootstrap releases."]);
 });
 
 test.each(["helmfile.yaml", "helmfile.yaml.gotmpl"])(
@@ -103,14 +103,106 @@ test("namespaces, Secrets and objects from helmfile hooks become create-only man
   expect(references[0]?.file).toBe("../bootstrap/age.yaml");
 });
 
-test("an unreadable release gets a todo", () => {
+describe("an unreadable release", () => {
   const broken = helmRelease({ values: { a: variable("DOMAIN") } });
   const files = { ...repositoryFiles, [`${app}/helmrelease.yaml`]: broken };
-  const { incompleteReleases, notes } = propose(files);
-  expect(notes).toEqual([expect.stringContaining("3 of 4")]);
-  expect(incompleteReleases).toMatchObject([
-    { name: "greeter", problem: { detail: expect.stringContaining("DOMAIN") } },
+
+  test("is counted, with its cause", () => {
+    expect(propose(files).summary).toEqual([
+      "Read 3 of 4 bootstrap releases.",
+      expect.stringMatching(/Not read: tools\/greeter\n.*DOMAIN/s),
+    ]);
+  });
+
+  test("is read once the repository is fixed", () => {
+    const proposal = propose(files);
+    expect(proposal.unevaluated).toMatchObject([{ release: { name: "greeter" } }]);
+    expect(proposal.files.join()).not.toContain("todo");
+    const written = Object.fromEntries(
+      proposal.files.map(([path, text]) => [`talos/${path}`, text]),
+    );
+    const { releases } = readApps(fluxProject({ ...repositoryFiles, ...written }), "apps");
+    expect(releases.map(releaseKeyOf)).toContain("tools/greeter");
+  });
+});
+
+describe("a release that the helmfile calls by another name", () => {
+  const proposeWith = (spec: object, keys = "") =>
+    propose({
+      "apps/tools/hello/app/hr.yaml": helmRelease(spec, { name: "hello-operator" }),
+      "bootstrap/helmfile.yaml": `releases:
+        - { name: hello, namespace: tools, ${keys} }
+        - { name: greeter, namespace: tools, needs: [hello] }`,
+    });
+
+  test.each([
+    [{}, "hello-operator"],
+    [{ releaseName: "hi" }, "hi"],
+  ])("is found by its folder, and gets Flux's name: %j", (spec, name) => {
+    expect(proposeWith(spec).releases).toMatchObject([{ name }, { after: [`tools/${name}`] }]);
+  });
+
+  test.each([
+    ["greeter", "hello-operator"],
+    ["other", "hello"],
+  ])("is Flux's only if both have the same chart: %s", (chart, name) => {
+    const { releases } = proposeWith({}, `chart: "oci://a.example/${chart}", version: 1.0.0`);
+    expect(releases[0]).toMatchObject({ name, chart });
+  });
+});
+
+test.each([
+  "releases:\n{{- range $apps }}\n  - name: {{ .name }}\n{{- end }}",
+  "{{ $apps := list\n  1 }}\nreleases:\n  - name: {{ .name }}",
+])("a helmfile that computes its releases is named, and the CNI is found: %j", (helmfile) => {
+  expect(propose({ ...cilium, "bootstrap/helmfile.yaml.gotmpl": helmfile }).summary).toEqual([
+    "Read 1 of 1 bootstrap release.",
+    expect.stringMatching(/Not read: ..\/bootstrap\/helmfile.yaml.gotmpl\n.*templates/),
   ]);
+});
+
+describe("a bootstrap Secret", () => {
+  const withValue = (file: string, value: string) => ({
+    ...cilium,
+    [`bootstrap/${file}`]: secret.replace("{ a: op://a/b/c }", `\n  a: ${value}`),
+  });
+  const placeholders = [
+    ["a.yaml.j2", "ak://store/TOKEN"],
+    ["a.yaml.j2", "any-other-syntax"],
+    ["a.tmpl.yaml", "any-other-syntax"],
+    ["a.yaml", "vault://shed/store/TOKEN"],
+    ["a.yaml", "ref+awssecrets://store/token"],
+    ["a.yaml", '"user: a, login: bws://1234"'],
+    ["a.yaml", '"{{ .Env.TOKEN }}"'],
+    ["a.yaml", "$TOKEN"],
+    ["a.yaml", "<path:store#token>"],
+  ];
+  const secretsIn = ({ manifests }: ReturnType<typeof readApps>) =>
+    manifests.flatMap(({ objects }) => objects).filter(({ kind }) => kind === "Secret");
+
+  test.each(placeholders)("in %s with %s is left out, and named", (file, value) => {
+    const proposal = propose(withValue(file, value));
+    expect(proposal.files.join()).not.toContain(file);
+    expect(proposal.notes.join()).toMatch(new RegExp(`${file} is left out: .*placeholder`, "s"));
+  });
+
+  test.each(placeholders)("in %s with %s is not created if flux.yaml lists it", (file, value) => {
+    const listed = { "talos/apps/flux.yaml": `manifests: [../bootstrap/${file}]` };
+    const apps = readApps(fluxProject({ ...withValue(file, value), ...listed }), "apps");
+    expect(secretsIn(apps)).toEqual([]);
+    expect(apps.unevaluated).toMatchObject([{ causes: [expect.stringContaining(file)] }]);
+  });
+
+  test.each([
+    ["a.yaml.j2", "op://a/b/c"],
+    ["a.yaml", "ref+op://a/b/c"],
+    ["a.yaml", "https://git.example/a"],
+    ["a.yaml", "postgresql+asyncpg://db/a"],
+    ["a.yaml", "discord://a@b"],
+    ["a.yaml", '"title: {{ .Name }}"'],
+  ])("in %s with %s is created", (file, value) => {
+    expect(secretsIn(propose(withValue(file, value)))).toHaveLength(1);
+  });
 });
 
 test("the CNI is proposed even if the helmfile lacks it", () => {

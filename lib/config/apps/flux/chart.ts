@@ -1,4 +1,4 @@
-/** Finds a HelmRelease's chart through its OCIRepository, HelmRepository or HelmChart. */
+/** Finds a HelmRelease's chart, in the HelmRelease itself or through the source that it names. */
 
 import {
   fieldAt,
@@ -10,9 +10,10 @@ import {
 } from "../documents.ts";
 import { exactVersion } from "../schemas.ts";
 import type { ChartRef } from "../types.ts";
+import { assertKnownFields, type chartFields, tooOldAdvice } from "./chart-fields.ts";
 import { declareChartHint, type ReleaseContext } from "./values.ts";
 
-const chartFields = ["url", "ref", "chart", "version", "sourceRef"].map((key) => `spec.${key}`);
+const addressFields = ["url", "ref", "chart", "version", "sourceRef"].map((key) => `spec.${key}`);
 
 /**
  * Returns the name, version and repository of a HelmRelease's chart.
@@ -21,27 +22,51 @@ const chartFields = ["url", "ref", "chart", "version", "sourceRef"].map((key) =>
  */
 export function readChart(context: ReleaseContext): ChartRef {
   const { document } = context;
-  if (!fieldAt(document.content, "spec.chartRef"))
-    return readChartSpec(context, document, "spec.chart.spec");
+  for (const path of ["spec.chart", "spec.chartRef"])
+    assertKnownFields(document, "HelmRelease", path);
+  if (!fieldAt(document.content, "spec.chartRef")) return readInlineChart(context);
 
   const source = findSource(context, document, "spec.chartRef", ["OCIRepository", "HelmChart"]);
-  if (kindOf(source) === "OCIRepository") return readOciRepository(context, source);
+  if (kindOf(source) === "OCIRepository") return readOciRepository(context, source, "spec");
   const namespace = stringAt(document.content, "spec.chartRef.namespace") ?? context.namespace;
   return readChartSpec({ ...context, namespace }, source, "spec");
 }
+
+/** `spec.chart.spec` has the fields of the kind in `spec.chart.kind`. */
+function readInlineChart(context: ReleaseContext): ChartRef {
+  const { document } = context;
+  if (!fieldAt(document.content, "spec.chart")) {
+    const detail =
+      "has neither chart nor chartRef. If your Flux takes the chart from another field, this " +
+      "phoebe is too old: update phoebe";
+    throw fieldError(document, "spec", detail);
+  }
+  const kind = stringAt(document.content, "spec.chart.kind") ?? "HelmChart";
+  if (kind === "OCIRepository") return readOciRepository(context, document, "spec.chart.spec");
+  if (kind === "HelmChart") return readChartSpec(context, document, "spec.chart.spec");
+  throw unknownKind(document, "spec.chart", kind);
+}
+
+const unknownKind = (document: SourceDocument, field: string, kind: string) =>
+  fieldError(document, `${field}.kind`, `${kind} is an unknown kind. ${tooOldAdvice}`);
+
+/** The sources from which Flux can take a chart that is not packaged. */
+const unsupportedKinds = ["GitRepository", "Bucket", "ExternalArtifact"];
 
 function findSource(
   context: ReleaseContext,
   from: SourceDocument,
   field: string,
-  kinds: readonly string[],
+  kinds: readonly (keyof typeof chartFields)[],
 ): SourceDocument {
   const { tree } = context;
   const [kind = "", name = "", namespace = context.namespace] = ["kind", "name", "namespace"].map(
     (key) => stringAt(from.content, `${field}.${key}`),
   );
-  if (!kinds.includes(kind))
+  if (!kind || unsupportedKinds.includes(kind))
     throw fieldError(from, `${field}.kind`, `use ${kinds.join(" or ")}, ${declareChartHint}`);
+  const knownKind = kinds.find((each) => each === kind);
+  if (!knownKind) throw unknownKind(from, field, kind);
 
   const found = tree.find({ kind, name, namespace }, context.object);
   if (!found) {
@@ -49,9 +74,10 @@ function findSource(
     throw fieldError(from, field, `${missing}. Add its manifest, ${declareChartHint}`);
   }
   const source = tree.resolve(found, context);
+  assertKnownFields(source, knownKind);
   tree.substitution.assertKnown(
     context.file,
-    chartFields.map((key) => fieldAt(source.content, key)),
+    addressFields.map((key) => fieldAt(source.content, key)),
   );
   return source;
 }
@@ -78,26 +104,30 @@ function readChartSpec(
   return {
     chart,
     version: readVersion(resource, `${specPath}.version`),
-    repository: readUrl(source),
+    repository: readUrl(source, "spec.url"),
   };
 }
 
-function readOciRepository(context: ReleaseContext, source: SourceDocument): ChartRef {
-  const url = readUrl(source);
-  const ref = (key: string) => stringAt(source.content, `spec.ref.${key}`);
-  warnAboutSignature(context, source, "spec");
+function readOciRepository(
+  context: ReleaseContext,
+  source: SourceDocument,
+  specPath: string,
+): ChartRef {
+  const url = readUrl(source, `${specPath}.url`);
+  const ref = (key: string) => stringAt(source.content, `${specPath}.ref.${key}`);
+  warnAboutSignature(context, source, specPath);
   return {
     chart: url.slice(url.lastIndexOf("/") + 1),
     repository: url.slice(0, url.lastIndexOf("/")),
-    version: readVersion(source, ref("semver") ? "spec.ref.semver" : "spec.ref.tag"),
+    version: readVersion(source, `${specPath}.ref.${ref("semver") ? "semver" : "tag"}`),
     manifestDigest: ref("digest") ?? ref("tag")?.split("@")[1],
   };
 }
 
-function readUrl(source: SourceDocument): string {
-  const url = stringAt(source.content, "spec.url") ?? "";
+function readUrl(source: SourceDocument, field: string): string {
+  const url = stringAt(source.content, field) ?? "";
   if (!/^(https?|oci):\/\/[^@\s]+$/.test(url))
-    throw fieldError(source, "spec.url", "expected https://… or oci://… without credentials");
+    throw fieldError(source, field, "expected https://… or oci://… without credentials");
   return url.replace(/\/+$/, "");
 }
 

@@ -54,10 +54,28 @@ export function rootAt(repository: Repository, folder: string): FluxRoot {
   const declared = declaredRoots(repository, kustomizations).find((each) => each.folder === folder);
   if (declared) return declared;
   // Clusters can share an instance, whose path is then a variable or is patched.
-  const shared = findInstances(repository).filter(
-    (each) => !locateFolder(repository, each, fieldAt(each.content, "sync")),
-  );
-  return { folder, sourceRoot: repository.gitRoot, instance: shared.find(hasPatches) };
+  const shared = findInstances(repository)
+    .filter((each) => !locateFolder(repository, each, fieldAt(each.content, "sync")))
+    .filter((each) => hasPatches(each) || fieldAt(each.content, "sync.path"));
+  const files = shared.length > 0 ? filesReachedFrom(repository, folder) : new Set();
+  const own = shared.filter(({ path }) => files.has(path));
+  const instance = own.find(hasPatches) ?? own[0] ?? shared.find(hasPatches);
+  return { folder, sourceRoot: repository.gitRoot, instance };
+}
+
+/** Returns the files that a folder's Kustomizations and their descendants list, as they are written. */
+function filesReachedFrom(repository: Repository, folder: string): Set<string> {
+  const files = filesAt(repository, folder);
+  for (const path of files) {
+    if (!hasFluxKustomization.test(repository.texts.get(path) ?? "")) continue;
+    const below = repository
+      .documentsIn(path)
+      .filter(isFluxKustomization)
+      .flatMap((each) => locateKustomization(repository, each) ?? [])
+      .flatMap((each) => [...filesAt(repository, each.folder)]);
+    for (const file of below) files.add(file);
+  }
+  return files;
 }
 
 /** Returns a pattern for the end of a path that leads to a folder. It saves parsing other files. */
@@ -80,7 +98,12 @@ function declaredRoots(repository: Repository, kustomizations: SourceDocument[])
       other.folder !== folder && other.files.has(path) && !files.has(other.kustomization.path);
     return files.has(path) && !located.some(isAbove);
   });
-  return [...generated, ...selfApplying];
+  // An app may list its own Kustomization too. If a FluxInstance says where Flux starts, any
+  // Kustomization within another's folder is such an app, even while nothing else includes it.
+  const isApp = ({ folder, kustomization: { path } }: (typeof located)[number]) =>
+    generated.some((root) => filesAt(repository, root.folder).has(path)) ||
+    [...generated, ...located].some((other) => folder.startsWith(other.folder + sep));
+  return [...generated, ...selfApplying.filter((each) => generated.length === 0 || !isApp(each))];
 }
 
 /** Returns the folders of the Kustomizations that are outside of what any other one builds. */
@@ -139,7 +162,7 @@ const hasPatches = ({ content }: SourceDocument) => listAt(content, "kustomize.p
  */
 function findInstances(repository: Repository): SourceDocument[] {
   const instances = repository
-    .search(/kind: *FluxInstance|\binstance: *(\{|&|#|$)/m)
+    .search(/kind["']?: *["']?FluxInstance|\binstance: *(\{|&|#|$)/m)
     .flatMap((each) => instanceSpecsIn(each.content).map((content) => ({ ...each, content })));
   // Helm values can be split over several files, so patches without a `sync` apply to all.
   const shared = instances.find((each) => hasPatches(each) && !fieldAt(each.content, "sync.path"));

@@ -3,11 +3,9 @@
  *
  * @see https://github.com/fluxcd/pkg/blob/main/kustomize/kustomize_generator.go
  */
-import { join, relative, resolve } from "node:path";
-import { exists, isFolder } from "../../../util/reader.ts";
+import { dirname, join, relative } from "node:path";
 import { isMapping } from "../../../util/values.ts";
 import {
-  fieldAt,
   fieldError,
   listAt,
   mappingAt,
@@ -15,93 +13,50 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { findKustomization } from "../run-kustomize.ts";
-import { type Artifact, type FindRoot, rootOfAlias } from "./artifacts.ts";
+import type { Layout } from "../run-kustomize.ts";
 import type { Repository } from "./repository.ts";
+import { ArtifactFiles, type SourceFiles, toPosition } from "./source-files.ts";
 
-/** A folder of the repository, and where it is in a source's artifact. Both are absolute. */
-export interface Mount {
-  readonly from: string;
-  readonly to: string;
+/** What kustomize gets. */
+export interface Generated {
+  readonly kustomization: SourceDocument;
+  /** Undefined if the source has its files where the repository has them. */
+  readonly layout?: Layout;
 }
 
-const normalize = (...paths: string[]) => resolve(join("/", ...paths));
-const contains = (folder: string, path: string) => !relative(folder, path).startsWith("..");
-
-/** Returns the path in the repository of a path in an artifact. */
-function findInRepository(mounts: readonly Mount[], path: string): string | undefined {
-  const mount = mounts.find(({ to }) => contains(to, path));
-  return mount && join(mount.from, relative(mount.to, path));
-}
-
-/**
- * Returns the folders that an ArtifactGenerator copies into an artifact.
- *
- * @throws {ConfigError} Unless it copies whole folders, and keeps the paths between them.
- * @see https://fluxcd.io/flux/components/source/artifactgenerators/
- */
-export function readMounts(
-  { projectRoot }: Repository,
-  artifact: Artifact,
-  findRoot: FindRoot,
-): Mount[] {
-  const { generator } = artifact;
-  const refuse = () =>
-    fieldError(
-      generator,
-      "spec.artifacts",
-      `phoebe follows ${artifact.name} only if it copies whole folders of this ` +
-        "repository, without exclude or strategy, and keeps the paths between them",
-    );
-  const mounts = artifact.copy.map((copy) => {
-    const [, alias, path = "", glob] =
-      /^@([^/]+)\/([^*?[]*?)(\/?\*\*)?$/.exec(stringAt(copy, "from") ?? "") ?? [];
-    const root = rootOfAlias(generator, alias, findRoot);
-    const from = root && join(root, normalize(path));
-    const isPlain =
-      listAt(copy, "exclude").length === 0 &&
-      (stringAt(copy, "strategy") ?? "Overwrite") === "Overwrite";
-    if (!from || !isPlain || !exists(from) || !isFolder(projectRoot, from)) throw refuse();
-    // Like cp, it copies a folder into the destination, unless a pattern selects its content.
-    const name = glob ? "" : (normalize(path).split("/").at(-1) ?? "");
-    return { from, to: normalize(String(fieldAt(copy, "to")).replace(/^@artifact/, ""), name) };
-  });
-  const keepsPaths = (a: Mount, b: Mount) => relative(a.from, b.from) === relative(a.to, b.to);
-  if (!mounts.every((a) => mounts.every((b) => keepsPaths(a, b)))) throw refuse();
-  return mounts;
-}
-
-/** Returns the kustomization, or undefined if the repository does not have the path. */
+/** Returns the kustomization, or undefined if the source does not have the path. */
 export function generateKustomization(
   repository: Repository,
   flux: SourceDocument,
-  mounts: readonly Mount[],
-): SourceDocument | undefined {
+  source: SourceFiles,
+): Generated | undefined {
   const spec = mappingAt(flux.content, "spec");
-  const path = normalize(stringAt(spec, "path") ?? "");
-  const own = findInRepository(mounts, path);
-  // The path of an artifact can also be above the folders that were copied into it.
-  const folders = own
-    ? [own]
-    : mounts.filter(({ to }) => contains(path, to)).map(({ from }) => from);
-  const [folder] = folders;
-  if (!folder || !exists(folder)) return undefined;
+  const start = toPosition(stringAt(spec, "path") ?? "");
+  const folder = source.find(start);
+  if (!folder) return undefined;
 
-  const file = own && findKustomization(own);
-  const resources = file ? [] : folders.flatMap((each) => repository.scan(each));
+  const asEntry = (position: string) => `./${relative(start, position)}`;
+  const file = source.findKustomization(start);
   const [written] = file ? readDocuments(repository.projectRoot, file) : [];
   const base = written ?? {
     ...flux,
     path: join(folder, "(generated)"),
-    content: { resources: resources.map((each) => `./${relative(folder, each)}`) },
+    content: { resources: file ? [] : source.scan(start).map(asEntry) },
   };
   const components = listAt(spec, "components").flatMap((entry) => {
-    const found = findInRepository(mounts, normalize(path, String(entry)));
-    if (found && exists(found)) return [`./${relative(folder, found)}`];
+    const position = toPosition(start, String(entry));
+    if (source.find(position)) return [asEntry(position)];
     if (spec.ignoreMissingComponents === true) return [];
     throw fieldError(flux, "spec.components", `${entry} does not exist`);
   });
-  return { ...base, content: mergeSettings(base.content, { ...spec, components }) };
+  const kustomization = { ...base, content: mergeSettings(base.content, { ...spec, components }) };
+  if (!(source instanceof ArtifactFiles)) return { kustomization };
+
+  const locate: Layout["locate"] = ({ path }, entry) => {
+    const own = path === base.path ? join(start, "kustomization.yaml") : source.positionOf(path);
+    return own && source.find(toPosition(dirname(own), entry));
+  };
+  return { kustomization, layout: { id: `${source.id}${start}`, locate } };
 }
 
 function mergeSettings(written: unknown, spec: Record<string, unknown>): object {

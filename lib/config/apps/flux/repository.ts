@@ -16,7 +16,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { includedPaths, isKustomizationFile } from "../kustomize.ts";
-import { findKustomization } from "../run-kustomize.ts";
+import { findKustomization, type Layout } from "../run-kustomize.ts";
 
 /** Matches a file that declares a Flux Kustomization, but not the CRD of that kind. */
 export const hasFluxKustomization = /apiVersion["']?: *["']?kustomize\.toolkit\.fluxcd\.io\//;
@@ -117,14 +117,15 @@ export class Repository {
   }
 
   /** Returns the manifests and kustomization files that a kustomization of `entries` includes. */
-  filesIncludedBy(entries: readonly string[]): Set<string> {
+  filesIncludedBy(entries: readonly string[], layout?: Layout): Set<string> {
     const files = new Set<string>();
     const visit = (entry: string) => {
       const paths = unlessUnreadable(() => [resolveInRepository(this.projectRoot, entry)]);
       for (const path of paths.map((each) => this.#fileAt(each))) {
         if (files.has(path)) continue;
         files.add(path);
-        if (isKustomizationFile(path)) this.documentsIn(path).flatMap(includedPaths).forEach(visit);
+        const documents = isKustomizationFile(path) ? this.documentsIn(path) : [];
+        documents.flatMap((each) => includedPaths(each, layout)).forEach(visit);
       }
     };
     entries.forEach(visit);
@@ -157,11 +158,22 @@ export class Repository {
    */
   scan(folder: string): string[] {
     if (findKustomization(folder)) return [folder];
-    const entries = [...this.texts.keys(), ...this.#undecodable.keys()]
-      .filter((path) => path.startsWith(folder + sep) && isYaml(path))
-      .map((path) => foldersBetween(folder, dirname(path)).find(findKustomization) ?? path);
+    const entries = this.#yamlFilesAt(folder).map(
+      (path) => foldersBetween(folder, dirname(path)).find(findKustomization) ?? path,
+    );
     return [...new Set(entries)].filter(
       (path) => !this.#isIgnored(findKustomization(path) ?? path),
+    );
+  }
+
+  /** Returns the YAML files at or below a path that Flux's copy of the repository has. */
+  manifestsAt(path: string): string[] {
+    return this.#yamlFilesAt(path).filter((each) => !this.#isIgnored(each));
+  }
+
+  #yamlFilesAt(path: string): string[] {
+    return [...this.texts.keys(), ...this.#undecodable.keys()].filter(
+      (each) => (each === path || each.startsWith(path + sep)) && isYaml(each),
     );
   }
 

@@ -14,8 +14,9 @@ import {
 } from "../documents.ts";
 import { includedPaths } from "../kustomize.ts";
 import type { Artifact } from "./artifacts.ts";
-import { generateKustomization, type Mount, readMounts } from "./generate.ts";
+import { type Generated, generateKustomization } from "./generate.ts";
 import { hasFluxKustomization, isFluxKustomization, type Repository } from "./repository.ts";
+import { ArtifactFiles, filesOfFolder, type SourceFiles } from "./source-files.ts";
 import { scopeOf } from "./substitute-from.ts";
 import { hasVariables, type Overrides, type Scope, type Substitution } from "./variables.ts";
 
@@ -43,15 +44,15 @@ export interface SyncContext {
   resolve(object: Applied): SourceDocument;
   find(reference: ObjectReference, from: Sync): Applied | undefined;
   findArtifact(artifact: ObjectReference, from: Sync): Artifact | undefined;
-  build(kustomization: SourceDocument): BuiltObject[];
+  build(generated: Generated): BuiltObject[];
   warn(message: string): void;
 }
 
 /** What is known about a Kustomization without running kustomize. */
 interface Prepared {
   readonly kustomization: SourceDocument;
-  /** What kustomize gets. Undefined if the path is not in this repository. */
-  readonly generated: SourceDocument | undefined;
+  /** Undefined if the path is not in this repository. */
+  readonly generated: Generated | undefined;
   readonly files: ReadonlySet<string>;
   readonly scope: Scope | undefined;
 }
@@ -164,11 +165,11 @@ export class Sync {
       listAt(spec, "images").map((each) => fieldAt(each, "name")),
       listAt(spec, "patches").map((each) => fieldAt(each, "target")),
     ]);
-    const mounts = spec.kubeConfig ? [] : this.#findMounts(kustomization);
-    const generated = generateKustomization(repository, kustomization, mounts);
+    const source = spec.kubeConfig ? undefined : this.#findSource(kustomization);
+    const generated = source && generateKustomization(repository, kustomization, source);
     const entries = generated ? this.#excludeProject(kustomization, generated) : [];
-    const files = repository.filesIncludedBy(entries);
-    if (generated) files.add(generated.path);
+    const files = repository.filesIncludedBy(entries, generated?.layout);
+    if (generated) files.add(generated.kustomization.path);
     return { kustomization, generated, files, scope: this.#createScope(kustomization) };
   }
 
@@ -185,19 +186,20 @@ export class Sync {
     });
   }
 
-  /** Returns the folders of this repository that the Kustomization's source contains. */
-  #findMounts(kustomization: SourceDocument): Mount[] {
+  /** Returns the files of the Kustomization's source, unless they come from elsewhere. */
+  #findSource(kustomization: SourceDocument): SourceFiles | undefined {
+    const { repository } = this.#context;
     const source = mappingAt(kustomization.content, "spec.sourceRef");
     if (source.kind !== "ExternalArtifact") {
       const from = this.findSourceRoot(source, stringAt(kustomization.content, "spec.path"));
-      return from ? [{ from, to: "/" }] : [];
+      return from ? filesOfFolder(repository, from) : undefined;
     }
     const name = String(source.name);
     const namespace = stringAt(source, "namespace") ?? namespaceOf(kustomization);
     const artifact = this.#context.findArtifact({ kind: source.kind, name, namespace }, this);
     if (!artifact)
       throw fieldError(kustomization, "spec.sourceRef", `no ArtifactGenerator creates ${name}`);
-    return readMounts(this.#context.repository, artifact, (each) => this.findSourceRoot(each));
+    return new ArtifactFiles(repository, artifact, (each) => this.findSourceRoot(each));
   }
 
   /**
@@ -213,18 +215,18 @@ export class Sync {
   }
 
   /** Leaves out the project's files, with a warning. Returns what else the kustomization includes. */
-  #excludeProject(kustomization: SourceDocument, generated: SourceDocument): string[] {
+  #excludeProject(flux: SourceDocument, { kustomization: generated, layout }: Generated): string[] {
     const { projectRoot } = this.#context.repository;
-    const entries = includedPaths(generated);
+    const entries = includedPaths(generated, layout);
     if (!entries.includes(join(projectRoot, "Pulumi.yaml"))) return entries;
     this.#context.warn(
-      `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
+      `${locate(flux, "path:")}: Flux syncs this project's folder, and fails on its ` +
         "YAML files. Move the project out of that path, or list it in .sourceignore",
     );
     const resources = listAt(generated.content, "resources").filter(
       (_, index) => !entries[index]?.startsWith(projectRoot + sep),
     );
     Object.assign(generated.content as object, { resources });
-    return includedPaths(generated);
+    return includedPaths(generated, layout);
   }
 }

@@ -13,6 +13,7 @@ import { buildManifests } from "../kustomize.ts";
 import { runKustomize } from "../run-kustomize.ts";
 import { type Artifact, listArtifacts } from "./artifacts.ts";
 import { type FluxRoot, findRoots, generateRoot, rootAt } from "./clusters.ts";
+import type { Generated } from "./generate.ts";
 import type { Repository } from "./repository.ts";
 import {
   type Applied,
@@ -129,7 +130,7 @@ export class FluxTree {
       resolve: (object) => this.resolve(object),
       find: (reference, from) => this.find(reference, from),
       findArtifact: (artifact, from) => this.#findArtifact(artifact, from),
-      build: (kustomization) => this.#build(kustomization),
+      build: (generated) => this.#build(generated),
       warn: (message) => this.warnings.add(message),
     };
     root.sync = new Sync(context, { document });
@@ -161,12 +162,14 @@ export class FluxTree {
     return { ...overrides, substitute: { ...this.settings.substitute, ...overrides.substitute } };
   }
 
-  #build(kustomization: SourceDocument): BuiltObject[] {
-    const key = JSON.stringify([kustomization.path, kustomization.content]);
+  #build({ kustomization, layout }: Generated): BuiltObject[] {
+    const key = JSON.stringify([kustomization.path, kustomization.content, layout?.id]);
     const { projectRoot } = this.repository;
     const result =
       this.#builds.get(key) ??
-      attempt(() => runKustomize(projectRoot, kustomization, { skipRemoteResources: true }));
+      attempt(() =>
+        runKustomize(projectRoot, kustomization, { skipRemoteResources: true, layout }),
+      );
     this.#builds.set(key, result);
     if (result instanceof UserError) throw result;
     return result;

@@ -19,7 +19,8 @@ test("an import in a Flux repository declares the releases that its helmfile lis
 
   const { stdout, stderr } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
   expect(stdout, stderr).toContain("REBUILD.md");
-  expect(readText(root, "stacks/home/REBUILD.md")).toContain("read 1 of 1 bootstrap releases");
+  for (const text of [stdout, readText(root, "stacks/home/REBUILD.md")])
+    expect(text).toContain("Read 1 of 1 bootstrap release.");
   const stack = await readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
   expect(stack.releases).toMatchObject([{ name: "greeter", version: "1.2.3" }]);
 });

@@ -64,7 +64,7 @@ test.each([
   const root = join(repository, "talos");
   // If the original were refused, the edits would reach little.
   expect((await load(root)).releases).toHaveLength(3);
-  expect(fluxApps(root, "home").notes).toContainEqual(expect.stringContaining("2 of 2"));
+  expect(fluxApps(root, "home").summary).toContainEqual(expect.stringContaining("2 of 2"));
 
   const edits = fc.array(mutationsOf(files), { minLength: 1, maxLength: 2 });
   const property = fc.asyncProperty(edits, async (mutations) => {

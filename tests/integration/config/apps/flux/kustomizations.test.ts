@@ -327,15 +327,106 @@ describe("an ArtifactGenerator", () => {
     expect(readValue(files)).toBe("b");
   });
 
-  test.each<[string, object[]]>([
-    ["excludes files", [{ ...tools, exclude: ["*.md"] }]],
-    ["merges files", [{ ...tools, strategy: "Merge" }]],
-    ["copies one folder over another", [tools, { from: "@git/flux/**", to: "@artifact/" }]],
-    ["has a pattern", [{ ...tools, from: "@git/apps/*/greeter/**" }]],
-  ])("is refused if it %s", (_, copy) => {
-    expect(() => read(withArtifact("./greeter/app", ...copy))).toThrow(
-      /artifacts.yaml:\d+.*\n.*phoebe follows part only if/,
-    );
+  const copy = (from: string, to: string, rest: object = {}) => ({
+    from: `@git/${from}`,
+    to: `@artifact/${to}`,
+    ...rest,
+  });
+  const whole = copy(`${app}/**`, "x/");
+  const other = { "other/release.yaml": helmRelease({ values: { a: "other" } }) };
+  const broken = { [`${app}/docs/broken.yaml`]: "a: [" };
+
+  test.each<[string, object[], Files]>([
+    [
+      "copies files into a folder",
+      [copy(helmReleasePath, "x/"), copy(`${app}/source.yaml`, "x")],
+      broken,
+    ],
+    [
+      "renames files",
+      [copy(helmReleasePath, "x/a.yaml"), copy(`${app}/source.yaml`, "x/b.yml")],
+      broken,
+    ],
+    ["has a pattern", [copy("apps/*/greeter/app/*.yaml", "x/")], broken],
+    ["lacks an optional source", [whole, copy("absent/**", "x/", { optional: true })], {}],
+    ["excludes a name", [{ ...whole, exclude: ["broken.*"] }], broken],
+    ["excludes a folder", [{ ...whole, exclude: ["docs/**"] }], broken],
+    ["excludes a path of the source", [{ ...whole, exclude: [`${app}/docs`] }], broken],
+    ["merges no two files", [{ ...whole, strategy: "Merge" }], {}],
+    [
+      "brings a kustomization's folders together",
+      [copy("overlay/**", "x/"), copy(`${app}/**`, "base/")],
+      {
+        "overlay/kustomization.yaml": "resources: [../base]",
+        [`${app}/kustomization.yaml`]: listing({}),
+      },
+    ],
+  ])("is followed if it %s", (_, copies, files) => {
+    expect(readValue({ ...withArtifact("./x", ...copies), ...files })).toBe("b");
+  });
+
+  test("lets a later copy overwrite a file that a kustomization names", () => {
+    const patch = (a: string) => helmRelease({ values: { a } });
+    const files = {
+      ...withArtifact("./x", whole, copy("production.yaml", "x/patch.yaml")),
+      [`${app}/kustomization.yaml`]: listing({ patches: [{ path: "patch.yaml" }] }),
+      [`${app}/patch.yaml`]: patch("default"),
+      "production.yaml": patch("production"),
+    };
+    expect(readValue(files)).toBe("production");
+  });
+
+  test.each<[string, object[], RegExp]>([
+    ["lacks a source", [whole, copy("absent.yaml", "")], /absent.yaml, which does not exist/],
+    ["extracts archives", [{ ...whole, strategy: "Extract" }], /has the strategy Extract/],
+    ["copies from elsewhere", [whole, { from: "@b/**", to: "@artifact/" }], /not in this repo/],
+    [
+      "merges files",
+      [whole, copy("other/release.yaml", "x/helmrelease.yaml", { strategy: "Merge" })],
+      /merges several files into x\/helmrelease.yaml/,
+    ],
+    [
+      "overwrites the HelmRelease",
+      [whole, copy("other/release.yaml", "x/helmrelease.yaml")],
+      /no Flux Kustomization of this cluster applies that file/,
+    ],
+    [
+      "renames a kustomization",
+      [whole, copy("other/release.yaml", "x/kustomization.yaml")],
+      /renames release.yaml to a kustomization file/,
+    ],
+  ])("is refused if it %s", (_, copies, message) => {
+    expect(() => read({ ...withArtifact("./x", ...copies), ...other })).toThrow(message);
+  });
+});
+
+describe("a folder of transformers", () => {
+  const withPlugin = (plugin: object, kustomization: object = {}) => ({
+    [`${app}/kustomization.yaml`]: listing({ transformers: ["../plugins"] }),
+    [`${app}/../plugins/kustomization.yaml`]: stringify({
+      resources: ["a.yaml"],
+      ...kustomization,
+    }),
+    [`${app}/../plugins/a.yaml`]: stringify({
+      apiVersion: "builtin",
+      kind: "PatchTransformer",
+      metadata: { name: "a" },
+      ...patchingValue("b").patches[0],
+      ...plugin,
+    }),
+  });
+  const annotations = { "config.kubernetes.io/local-config": "true" };
+
+  test("is built, and applied", () => {
+    expect(readValue(withPlugin({}))).toBe("b");
+  });
+
+  test.each<[string, Files, string]>([
+    ["has another plugin", withPlugin({ apiVersion: "a.example/v1" }), "expected builtin"],
+    ["names itself", withPlugin({}, { transformers: ["."] }), "is a folder"],
+    ["hides a plugin", withPlugin({ metadata: { name: "a", annotations } }), "local-config"],
+  ])("is refused if it %s", (_, files, message) => {
+    expect(() => read(files)).toThrow(message);
   });
 });
 

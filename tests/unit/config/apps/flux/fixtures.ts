@@ -19,13 +19,16 @@ export const helmRelease = (spec: object = {}, metadata: object = {}) =>
     spec: { chartRef: { kind: "OCIRepository", name: "greeter" }, ...spec },
   });
 
+/** The `spec` of the OCIRepository "greeter". */
+export const ociChart = { url: "oci://registry.example/charts/greeter", ref: { tag: "1.2.3" } };
+
 /** Returns the YAML of a source called "greeter". */
 export const source = (spec: object = {}, kind = "OCIRepository") =>
   stringify({
     apiVersion: "source.toolkit.fluxcd.io/v1",
     kind,
     metadata: { name: "greeter" },
-    spec: { url: "oci://registry.example/charts/greeter", ref: { tag: "1.2.3" }, ...spec },
+    spec: { ...(kind === "OCIRepository" && ociChart), ...spec },
   });
 
 /** Returns the YAML of a Flux Kustomization, by default for `app`. */

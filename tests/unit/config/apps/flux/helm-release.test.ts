@@ -6,7 +6,7 @@
  */
 
 import { describe, expect, test } from "vitest";
-import { app, type Files, helmRelease, source, variable } from "./fixtures.ts";
+import { app, type Files, helmRelease, ociChart, source, variable } from "./fixtures.ts";
 import {
   helmReleasePath,
   kustomizationPath,
@@ -43,6 +43,51 @@ test("the chart comes from a HelmRepository", () => {
     chart: "hello",
     version: "2.0.0",
   });
+});
+
+const inline = (spec: object = {}, kind = "OCIRepository") =>
+  withSpec({ chartRef: undefined, chart: { kind, spec: { ...ociChart, ...spec } } });
+
+test("the chart comes from an OCIRepository inside the HelmRelease", () => {
+  expect(readRelease(inline({ ref: { tag: "2.0.0", digest: "sha256:1" } }))).toMatchObject({
+    repository: "oci://registry.example/charts",
+    chart: "greeter",
+    version: "2.0.0",
+    manifestDigest: "sha256:1",
+  });
+});
+
+test("an error in an inline chart names the HelmRelease's own field", () => {
+  expect(() => read(inline({ ref: { semver: "2.x" } }))).toThrow("spec.chart.spec.ref.semver: ");
+});
+
+test.each<[string, Files]>([
+  ["spec.chart.kind", inline({}, "FutureRepository")],
+  ["spec.chart.spec.mirror", inline({ mirror: "a" })],
+  ["spec.chartRef.kind", withSpec({ chartRef: { kind: "FutureRepository", name: "greeter" } })],
+  ["spec.chartRef.tag", withSpec({ chartRef: { kind: "OCIRepository", name: "greeter", tag: 1 } })],
+  ["spec.ref.channel", withSource({ ref: { tag: "1.2.3", channel: "stable" } })],
+  ["spec", withSpec({ chartRef: undefined, chartFrom: {} })],
+])("something unknown in %s says that phoebe is too old, and advises no edit", (field, files) => {
+  expect(() => read(files)).toThrow(new RegExp(`${field}: .*too old: update phoebe$`));
+});
+
+test("a todo beside helmRelease does not keep the release from being read", () => {
+  const apps = read({ [releaseFilePath]: `${releaseFileText}todo: use HelmRepository` });
+  expect(apps).toMatchObject({ releases: [{ name: "greeter" }], warnings: [] });
+});
+
+test.each([
+  ["value: --sops-age-secret=sops-age", false],
+  ['args: ["--default-tls-secret=network/wildcard"]', false],
+  ["substituteFrom:\n- kind: Secret\n  name: settings", false],
+  ["value: --client-secret=correct-horse", true],
+  ["value: --sops-age-secret=c2VjcmV0IGtleQ==", true],
+  ["value: --sops-age-secret=sops-age --token=abc", true],
+  ["- value:\n    kind: Secret\n    stringData: { a: b }", true],
+])("a patch with %j looks like a secret: %s", (patch, isSecret) => {
+  const { warnings } = read(withSpec({ values: { patches: [{ patch }] } }));
+  expect(warnings.join().includes("looks like a secret")).toBe(isSecret);
 });
 
 test("an OCI digest is not mistaken for the archive's digest", () => {
@@ -109,6 +154,7 @@ describe("a post-build variable", () => {
 
 test.each<[string, Files]>([
   ["does not run postRenderers", withSpec({ postRenderers: [{}] })],
+  ["does not verify the chart's signature", inline({ verify: { provider: "cosign" } })],
   ["does not verify the chart's signature", withSource({ verify: { provider: "cosign" } })],
 ])("a warning says: %s", (message, files) => {
   expect(read(files).warnings).toEqual([expect.stringContaining(message)]);
