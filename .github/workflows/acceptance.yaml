@@ -1,6 +1,7 @@
 # Runs the acceptance test before a release, on three QEMU machines with the official Talos images.
 # It also runs every night if the repository variable NIGHTLY_ACCEPTANCE is true.
-# If WEEKLY_ACCEPTANCE is true, it runs every Monday with Talos's newest release and prerelease.
+# If WEEKLY_ACCEPTANCE is true, it runs every Monday with Talos's newest release and prerelease,
+# and checks that phoebe still reads the newest Flux and the newest onedr0p/cluster-template.
 # This workflow has not run on GitHub yet.
 name: Acceptance
 on:
@@ -10,7 +11,7 @@ on:
   workflow_dispatch:
     inputs:
       newest:
-        description: Test Talos's newest release and prerelease, instead of the declared version
+        description: Test the newest Talos, Flux and cluster-template, instead of the declared versions
         type: boolean
   workflow_call:
     inputs:
@@ -61,6 +62,50 @@ jobs:
           runs=$(gh release list --repo siderolabs/talos --exclude-drafts --limit 100 \
             --json tagName --jq '.[].tagName' | xargs node tests/acceptance/matrix.ts "$target")
           echo "runs=$runs" >> "$GITHUB_OUTPUT"
+
+  # This job runs the template's own code, so it has no secret, and saves no cache.
+  flux:
+    needs: versions
+    if: github.event.schedule == '17 5 * * 1' || inputs.newest
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+        with:
+          path: phoebe
+          persist-credentials: false
+      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+        with:
+          repository: onedr0p/cluster-template
+          path: template
+          persist-credentials: false
+      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with:
+          node-version: 26
+          package-manager-cache: false
+      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
+      - name: Install phoebe and its tools
+        working-directory: phoebe
+        run: |
+          npm ci
+          npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
+      - name: Compare the fields of Flux's newest API with phoebe's lists
+        working-directory: phoebe
+        run: FLUX_SCHEMA=latest npx --offline vitest run --project e2e flux-schema
+      - uses: jdx/mise-action@52c224d3fd1306f28093070a2459b5ad26d3fcf7 # v5.8.0
+        if: ${{ !cancelled() }}
+        with:
+          working_directory: template
+          cache: false
+      - name: Fill in the template with one of its own examples, and import it
+        if: ${{ !cancelled() }}
+        working-directory: template
+        run: |
+          mise run init
+          cp .github/template-tests/valid/private.toml cluster.toml
+          echo '{"AccountTag":"a","TunnelSecret":"a","TunnelID":"a"}' > cloudflare-tunnel.json
+          mise run configure
+          node ../phoebe/tests/acceptance/import-repository.ts .
 
   qemu:
     needs: versions

@@ -13,7 +13,7 @@ const inherited = [
   /^npm_lifecycle_event$/,
   /^LAB_(TOOLS|PUBLISHERS|HELM|KUBERNETES_PLUGIN)$/,
   /^(SIMULATION|MUTATION|IMPORT)_(SEED|COUNT)$/,
-  /^(BENCH_JOBS|REBUILD_SECONDS|TALOS_SCHEMA|CONTRACT_\w+)$/,
+  /^(BENCH_JOBS|REBUILD_SECONDS|TALOS_SCHEMA|FLUX_SCHEMA|CONTRACT_\w+)$/,
   // Proxies, package mirrors and caches.
   /^((https?|no)_proxy|npm_config_\w+)$/i,
   /^(NPM_TOKEN|NODE_AUTH_TOKEN|NODE_EXTRA_CA_CERTS|SSL_CERT_(FILE|DIR)|GO[A-Z]+)$/,

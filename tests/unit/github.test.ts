@@ -191,8 +191,10 @@ test("each schedule is off until a repository variable is set", () => {
     const alternatives = schedule.map(
       ({ cron }) => `(github.event.schedule == '${cron}' && vars.NAME == 'true')`,
     );
-    // A job that needs a skipped job is skipped too, unless it has a condition of its own.
-    const first = Object.values(jobs).filter((job) => job.if || !("needs" in job));
+    // A job that needs a skipped job is skipped too, unless its condition calls a function.
+    const first = Object.values(jobs).filter(
+      (job) => /\w\(/.test(job.if ?? "") || !("needs" in job),
+    );
     expect(first.map((job) => job.if?.replace(/vars\.\w+/g, "vars.NAME"))).toEqual([
       ["github.event_name != 'schedule'", ...alternatives].join(" || "),
     ]);
