@@ -3,8 +3,7 @@ import { matchesAny } from "../../util/strings.ts";
 
 const secretContents = [
   /PRIVATE KEY-|AGE-SECRET-KEY-/,
-  // A Secret, as opposed to a reference to one, which has no data.
-  /^(?=.*\bkind"?: *["']?Secret\b).*\b(data|stringData)\b/s,
+  /\bkind"?: *["']?Secret\b/,
   // A password in a URL.
   /:\/\/[^/\s:@]*:[^/\s@]+@/,
   // Registry credentials for Docker and containerd.

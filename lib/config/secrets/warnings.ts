@@ -69,6 +69,8 @@ const nameOfWords = /^[A-Za-z]+\d{0,2}([._/-]([A-Za-z]+\d{0,2}|s3|k8s))*$/;
 /** Matches a template of Helm, or a variable of Flux, a shell or Grafana. */
 const expression = /\{\{.*?\}\}|\$\$?(\{[^}]*\}|\(\w+\)|__\w+\{[^}]*\}|[A-Z_]+\b)/g;
 
+const secretKind = /\bkind"?: *["']?Secret\b/g;
+
 /** Returns a warning for each of a release's Helm values that looks like a plaintext secret. */
 export function plainSecretsInValues(file: string, values: unknown): Problem[] {
   const detail =
@@ -94,10 +96,10 @@ function isSecretValue(key: string, written: unknown): boolean {
     !mayHoldSecret.test(key) ||
     (mayNameSecret.test(key) && nameOfWords.test(value)) ||
     value !== written.trim();
-  // Without its key, a value is judged by its content alone.
-  if (isReferring)
-    return looksSecret({ value: value.replaceAll(":@", "@"), path: "", isKey: false });
-  return looksSecret({ value, path: key, isKey: false });
+  if (!isReferring) return looksSecret({ value, path: key, isKey: false });
+  // Without its key, a value is judged by its content alone. A Secret without data is a reference.
+  const content = /\b(data|stringData)\b/.test(value) ? value : value.replace(secretKind, "");
+  return looksSecret({ value: content.replaceAll(":@", "@"), path: "", isKey: false });
 }
 
 /** Returns a warning for each value in the schematics that looks like a secret. */
