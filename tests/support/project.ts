@@ -80,6 +80,7 @@ export function project(files: Record<string, string | undefined> = {}): string 
 /** Runs git with a test identity, and returns its output. */
 export function git(cwd: string, ...args: string[]): string {
   const settings = ["user.name=test", "user.email=test@example.org", "commit.gpgSign=false"];
-  const flags = settings.flatMap((setting) => ["-c", setting]);
+  // Each commit would otherwise start a second process, which looks for maintenance to do.
+  const flags = [...settings, "maintenance.auto=false"].flatMap((setting) => ["-c", setting]);
   return execFileSync("git", [...flags, ...args], { cwd, encoding: "utf8", stdio: "pipe" });
 }

@@ -48,6 +48,7 @@ export class ApiUse {
   /** Answers a read of the metrics, or of one of `resources`. Undefined for any other. */
   read(path: string, server: Machine): Json {
     if (path === "/metrics") return this.#metricsOf(server);
+    if (this.resources.length === 0) return undefined;
     const [, root, group, version, resource] = path.split("/");
     const inGroup = this.resources.filter((each) => root === "apis" && each.group === group);
     if (inGroup.length === 0) return undefined;

@@ -3,6 +3,7 @@
 import type { Image as ContainerImage, NetworkLink } from "../../../lib/clients/talos/api.ts";
 import { subnetContains } from "../../../lib/util/address.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
+import { memoize } from "../../../lib/util/memoize.ts";
 import { isOlder } from "../../../lib/util/versions.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
@@ -15,6 +16,8 @@ import { Lagging, type Timer } from "./scheduler.ts";
 import { grubArgumentsFor, imageArgumentsOf } from "./schematics.ts";
 import { Time } from "./time.ts";
 import { Volumes } from "./volumes.ts";
+
+const hasEtcdControllers = memoize((version: string) => !isOlder(version, "v1.15.0"));
 
 /** A `crashingExtension` that is never seen running. */
 export const exitsAtOnce = { runSeconds: 0, periodSeconds: 5 };
@@ -317,7 +320,7 @@ export class Machine {
 
   /** Whether controllers manage its etcd, as they do since Talos 1.15. */
   get hasEtcdControllers(): boolean {
-    return !isOlder(this.image.talosVersion, "v1.15.0");
+    return hasEtcdControllers(this.image.talosVersion);
   }
 
   /** The config that its etcd runs with. Up to Talos 1.14, only a boot changes that. */
