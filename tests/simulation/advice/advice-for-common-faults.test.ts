@@ -18,6 +18,7 @@ import {
   rewriteApi,
   throwing,
 } from "../support/helpers.ts";
+import { pairsOf, sampleOf } from "../support/sample.ts";
 import { actionsOf, codesOf } from "../support/stops.ts";
 
 const isUpgraded = ({ image }: Machine) => image.talosVersion !== "v1.14.1";
@@ -54,7 +55,8 @@ describe("pods that are not Ready for 40 seconds of every 100", () => {
     return sim;
   }
 
-  test.each([1, 2, 3])("only on upgraded nodes halt the upgrade (seed %i)", async (seed) => {
+  const seeds = sampleOf([1, 2, 3], 3);
+  test.each(seeds)("only on upgraded nodes halt the upgrade (seed %i)", async (seed) => {
     const sim = await withFlapping("DaemonSet", isUpgraded, seed);
     declareUpgrade(sim);
     const run = await sim.up();
@@ -69,16 +71,15 @@ describe("pods that are not Ready for 40 seconds of every 100", () => {
     expectFailed(await sim.up(), ["halted", "keeps losing its readiness"]);
   });
 
-  test.each([
-    ["Deployment", 0],
-    ["Deployment", 70],
-    ["DaemonSet", 0],
-    ["DaemonSet", 70],
-  ])("do not halt it if their %s always did that (%i s later)", async (kind, seconds) => {
-    const sim = await withFlapping(kind, () => true);
-    sim.wait(seconds);
-    await expectOneRun(sim);
-  });
+  const rows = pairsOf([["Deployment"], ["DaemonSet"]], [[0], [70]]);
+  test.each(rows)(
+    "do not halt it if their %s always did that (%i s later)",
+    async (kind, seconds) => {
+      const sim = await withFlapping(kind, () => true);
+      sim.wait(seconds);
+      await expectOneRun(sim);
+    },
+  );
 });
 
 describe("a volume that was encrypted by hand", () => {

@@ -19,7 +19,6 @@ import {
   rewriteTalos,
   smallCluster,
 } from "../support/helpers.ts";
-import { sampled } from "../support/sample.ts";
 
 /** A cluster of the control plane nodes c1, c2 and c3, and the worker w1. */
 const runningCluster = () => Simulation.running({ workers: 1 });
@@ -37,9 +36,7 @@ test("after a kill at any call, up creates nothing and reset resumes", { timeout
     await expectSuccess(sim, sim.reset());
     await converge(sim);
   };
-  expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(
-    sampled(50),
-  );
+  expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(5);
 });
 
 test.each(["reset w1", "reset c1", "reset c3"])("reset resumes right after %s", async (call) => {

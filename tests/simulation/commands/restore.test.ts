@@ -21,7 +21,6 @@ import {
   smallCluster,
   throwing,
 } from "../support/helpers.ts";
-import { sampled } from "../support/sample.ts";
 import { on, systemVolume } from "../support/volumes.ts";
 
 function loseQuorum(sim: Simulation): Simulation {
@@ -112,7 +111,7 @@ describe("restore succeeds", () => {
   test("after a kill at any call", { timeout: 0 }, async () => {
     const arrange = () => clusterWithoutQuorum({ stack: { nodeTimeoutSeconds: 60 } });
     const kills = await killAtEveryCall(arrange, (sim) => sim.restore(), expectRestored);
-    expect(kills).toBeGreaterThan(sampled(200));
+    expect(kills).toBeGreaterThan(20);
   });
 
   test.each(["reset", "applyConfig", "bootstrap", "reboot"])(

@@ -35,6 +35,7 @@ import {
   smallCluster,
   throwing,
 } from "../support/helpers.ts";
+import { sampleOf } from "../support/sample.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 
 /** Less than the two minutes after which a lease expires. */
@@ -111,7 +112,7 @@ describe("the lease", () => {
     expect(seconds).toSatisfy((value: number) => value > 120 && value < 190);
   });
 
-  test.each([0, 1, 2, 3])(
+  test.each(sampleOf([0, 1, 2, 3], 2))(
     "outlasts a slow reboot of the only API server, so that its holder can roll back (seed %i)",
     async (seed) => {
       const sim = await smallCluster({

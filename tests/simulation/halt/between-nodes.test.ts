@@ -19,6 +19,7 @@ import {
   smallCluster,
 } from "../support/helpers.ts";
 import { recordUp } from "../support/record-up.ts";
+import { pairsOf } from "../support/sample.ts";
 import { defaultTimeouts, downgradesFrom } from "../support/stack.ts";
 import { actionsOf, oneRunNamesOf } from "../support/stops.ts";
 
@@ -69,7 +70,7 @@ const withoutEtcd = {
   isLate: true,
 } as const;
 
-describe.each<[string, Partial<CutOff>]>([
+const stories: [string, Partial<CutOff>][] = [
   ["a firewall between workers", { breaks: "traffic" }],
   ["a firewall that only blocks their lookups", {}],
   ["a firewall with other values on each node", { variesByNode: true }],
@@ -89,13 +90,16 @@ describe.each<[string, Partial<CutOff>]>([
     "an upgrade after which a rebooted member cannot connect to etcd",
     { ...withoutEtcd, breaks: "etcd link", edit: "upgrade" },
   ],
-])("%s", (_, fields) => {
-  test.each(["original", "fixed"] as const)("ends in one run with the %s value", async (state) => {
+];
+
+test.each(pairsOf([["original"], ["fixed"]], stories))(
+  "one run with the %s value ends %s",
+  async (state, _, fields) => {
     const { sim, declare } = await afterStop(fields);
     await converge(sim, declare(state));
     expect(sim.cluster.baseline).toBeUndefined();
-  });
-});
+  },
+);
 
 describe("an undo", () => {
   test("leaves the victim unverified and cordoned until the cause has gone back", async () => {

@@ -13,6 +13,7 @@ import {
   rewriteApi,
   smallCluster,
 } from "../support/helpers.ts";
+import { sampleOf } from "../support/sample.ts";
 import type { RunResult } from "../support/user.ts";
 
 const isUpgraded = ({ image }: Machine) => image.talosVersion === "v1.14.2";
@@ -270,7 +271,7 @@ describe("a service that has always been restarting", () => {
 
   /** Starts the run at many moments, so that the service runs at some of its readings. */
   async function expectNoStop(edit: (sim: Simulation) => void) {
-    for (let seed = 0; seed < 24; seed++) {
+    for (const seed of sampleOf([...Array(24).keys()], 3)) {
       const sim = await smallCluster({ seed });
       for (const machine of sim.cluster.machines) machine.crashingExtension = rhythms[seed % 2];
       sim.wait(600 + seed * 1.3);

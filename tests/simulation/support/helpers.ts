@@ -24,7 +24,7 @@ import type { Machine } from "../model/machine.ts";
 import type { Json } from "../model/machine-config.ts";
 import { FakeTalos } from "../model/talos-api.ts";
 import { type Setup, Simulation } from "../simulation.ts";
-import { sampleInterval } from "./sample.ts";
+import { sampleOf } from "./sample.ts";
 import { codesOf, instructionsOf, oneRunNamesOf, stackFileOverridesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
@@ -253,10 +253,42 @@ export const throwing = (error: Error) => (): never => {
   throw error;
 };
 
+/** Calls `listener` before and after each API call of the next run, with a running number. */
+function onEveryMoment(sim: Simulation, listener: (moment: number) => unknown): void {
+  let count = 0;
+  sim.onEveryCall(() => listener(count++), "before");
+  sim.onEveryCall(() => listener(count++), "after");
+}
+
 /**
- * Kills a command after its first API call, then on a fresh cluster after its second, and so on.
- * It is also killed before each mutating call, because it may have written local files since the
- * previous call. `check` runs after each kill. Without `CI=true`, only every tenth call is tried.
+ * Runs a command, and returns the moments at which a kill would leave something new behind: a
+ * change, a log line, a local file or a step's result, or a cluster that has moved on by itself.
+ */
+async function findKillPoints(sim: Simulation, command: (sim: Simulation) => Promise<RunResult>) {
+  const { cluster, user } = sim;
+  const { onReconciled } = cluster;
+  let reconciles = 0;
+  cluster.onReconciled = () => {
+    onReconciled();
+    reconciles++;
+  };
+
+  const points: number[] = [];
+  let last: unknown[] = [];
+  onEveryMoment(sim, (moment) => {
+    const { history, snapshots, memos } = cluster;
+    const files = [user.restoreFile, snapshots.length, ...memos.values(), ...user.state.values()];
+    const state = [history.length, reconciles, ...files];
+    if (state.some((value, index) => value !== last[index])) points.push(moment);
+    last = state;
+  });
+  await command(sim);
+  return points;
+}
+
+/**
+ * Kills a command at each API call that follows something new, each time on a fresh cluster.
+ * `check` runs after each kill. Without `CI=true`, only every third of those calls is tried.
  *
  * @returns The number of kills.
  */
@@ -265,19 +297,14 @@ export async function killAtEveryCall(
   command: (sim: Simulation) => Promise<RunResult>,
   check: (sim: Simulation) => Promise<void>,
 ): Promise<number> {
-  let kills = 0;
-  for (const moment of ["before", "after"] as const) {
-    for (let nth = 0; ; nth += sampleInterval, kills++) {
-      const sim = await arrange();
-      let count = 0;
-      sim.onEveryCall((_, mutates) => {
-        if ((mutates || moment === "after") && count++ === nth) sim.kill();
-      }, moment);
-      if ((await command(sim)).outcome !== "killed") break;
-      await check(sim);
-    }
+  const points = sampleOf(await findKillPoints(await arrange(), command), 3);
+  for (const point of points) {
+    const sim = await arrange();
+    onEveryMoment(sim, (moment) => moment === point && sim.kill());
+    expect((await command(sim)).outcome).toBe("killed");
+    await check(sim);
   }
-  return kills;
+  return points.length;
 }
 
 /** Fails with the simulation's history unless the run succeeded. */

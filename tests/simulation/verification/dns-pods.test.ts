@@ -11,6 +11,7 @@ import {
   killUpAfter,
   previewText,
 } from "../support/helpers.ts";
+import { sampleOf } from "../support/sample.ts";
 import type { RunResult } from "../support/user.ts";
 
 const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
@@ -41,7 +42,8 @@ const serversOf = ({ cluster }: Simulation) => cluster.dns.serving.map((pod) => 
 const removalsIn = ({ changes }: RunResult) => changes.filter((each) => each.endsWith(" coredns"));
 
 describe("CoreDNS gets the edit in the same run", () => {
-  test.each([1, 2, 3])("if forwarding to the host is switched off (seed %i)", async (seed) => {
+  const seeds = sampleOf([1, 2, 3], 3);
+  test.each(seeds)("if forwarding to the host is switched off (seed %i)", async (seed) => {
     const { sim } = await edited(forwarding, direct, {}, { seed, workers: 4 });
     expect(await previewText(sim)).toMatch(/CoreDNS pods are replaced/);
     const { changes } = await converge(sim);

@@ -5,6 +5,7 @@ import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
 import { afterPlanning, converge, expectFailed, smallCluster } from "../support/helpers.ts";
 import { addReleases, declareChart, undoCharts } from "../support/releases.ts";
+import { pairsOf } from "../support/sample.ts";
 import { defaultTimeouts } from "../support/stack.ts";
 import { lastingNamesOf, oneRunNamesOf } from "../support/stops.ts";
 import type { RunResult } from "../support/user.ts";
@@ -34,26 +35,29 @@ const obstacles: [override: string, arrange: (sim: Simulation) => unknown][] = [
   ["untested/no-answer", (sim) => (sim.cluster.probePods.isAnswered = () => false)],
 ];
 
-describe.each(obstacles)("if no node can be tested (%s)", (override, arrange) => {
-  test.each<[string, (sim: Simulation) => unknown]>([
+describe("if no node can be tested,", () => {
+  const edits: [string, (sim: Simulation) => unknown][] = [
     ["an edit", (sim) => sim.stack.patch("network")],
     ["a Talos upgrade", (sim) => (sim.stack.talosVersion = "v1.14.2")],
     ["a Kubernetes upgrade", (sim) => (sim.stack.kubernetesVersion = "v1.35.2")],
     ["a release", (sim) => declareChart(sim, "cilium", "harmless")],
-  ])("%s stops before it begins, and that override alone lets it through", async (_, edit) => {
-    const sim = await cluster();
-    addReleases(sim);
-    arrange(sim);
-    edit(sim);
-    const run = await sim.up();
-    expectFailed(run, ["untestable"]);
-    expect([run.changes.filter((call) => !call.startsWith("pull")), lastingNamesOf(run)]).toEqual([
-      [],
-      [override],
-    ]);
-    sim.stack.allow = [override];
-    expect(warningsOf(await converge(sim)).join()).toMatch(/not (verified|fully tested)/);
-  });
+  ];
+  test.each(pairsOf(edits, obstacles))(
+    "$0 stops before it begins, and $2 alone lets it through",
+    async (_, edit, override, arrange) => {
+      const sim = await cluster();
+      addReleases(sim);
+      arrange(sim);
+      edit(sim);
+      const run = await sim.up();
+      expectFailed(run, ["untestable"]);
+      expect([run.changes.filter((call) => !call.startsWith("pull")), lastingNamesOf(run)]).toEqual(
+        [[], [override]],
+      );
+      sim.stack.allow = [override];
+      expect(warningsOf(await converge(sim)).join()).toMatch(/not (verified|fully tested)/);
+    },
+  );
 });
 
 describe.each<[string, (sim: Simulation) => unknown]>([
