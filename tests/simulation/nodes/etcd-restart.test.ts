@@ -102,7 +102,6 @@ test("the repair of members that a manual edit has broken needs no quorum", asyn
   const sim = await newCluster();
   for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "crashEtcd");
   sim.wait(120);
-  // The first member cannot pass verification, because it has no quorum by itself.
-  expect((await sim.up()).changes).toEqual(["applyConfig c1 no-reboot"]);
-  expect(sim.machine("c1").etcd.value).toBe(true);
+  const { changes } = await converge(sim);
+  expect(changes).toEqual(["c1", "c2", "c3"].map((each) => `applyConfig ${each} no-reboot`));
 });

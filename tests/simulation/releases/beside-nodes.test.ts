@@ -131,13 +131,19 @@ test.each([
   ["harmless", "succeeded"],
   ["crashing", "failed"],
 ] as const)("a reboot whose end meets another run's %s release has %s", async (chart, outcome) => {
-  const sim = await smallCluster({ workers: 2, storage: "ceph" });
-  addReleases(sim);
-  declareChart(sim, "cilium", chart);
-  sim.after("reboot w2", () => {
-    // The last comparison waits for this replica, and holds no lease meanwhile.
-    sim.injectFor(75, "replicaFailed", "w2");
-    void sim.startConcurrentUp();
-  });
-  expect((await sim.reboot("w2")).outcome).toBe(outcome);
+  // Both runs wait for the same replica, so the seed decides which of them goes on first.
+  for (let seed = 1; seed <= 20; seed++) {
+    const sim = await smallCluster({ workers: 2, storage: "ceph", seed });
+    addReleases(sim);
+    declareChart(sim, "cilium", chart);
+    sim.after("reboot w2", () => {
+      // The last comparison waits for this replica, and holds no lease meanwhile.
+      sim.injectFor(75, "replicaFailed", "w2");
+      void sim.startConcurrentUp();
+    });
+    const run = await sim.reboot("w2");
+    if (/helm upgrade apps\/cilium.*ada reboot\] waiting/s.test(sim.history()))
+      return void expect(run.outcome).toBe(outcome);
+  }
+  expect.unreachable("No release has begun before the reboot's last comparison");
 });
