@@ -124,8 +124,7 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
     "shift",
     execIfNamed("command"),
     ...(buildsKubernetesPlugin() ? [execIfNamed("kubernetes")] : []),
-    // The program inherits this cache, and must not share that of the steps (check-nodejs.mjs).
-    `export NODE_COMPILE_CACHE=${quote(join(projectRoot, "node_modules/.cache/program"))}`,
+    `export NODE_COMPILE_CACHE=${quote(join(projectRoot, "node_modules/.cache/node"))}`,
     `exec node "${packageScript("lab/plugins/$plugin.ts")}" "$@"`,
   ]);
 }

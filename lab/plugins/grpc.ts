@@ -1,4 +1,5 @@
 /** The gRPC server that the lab's replacements for Pulumi's plugins share. */
+import { flushCompileCache } from "node:module";
 import grpc from "@grpc/grpc-js";
 
 /** An error that sends `metadata` to the engine along with its message. */
@@ -25,6 +26,8 @@ export function listen(service: grpc.ServiceDefinition, handlers: Handlers): voi
 
   const enginePid = process.ppid;
   setInterval(() => process.ppid === enginePid || process.exit(1), 200);
+  // Node.js saves compiled code when it exits, but Pulumi ends a plugin with a signal.
+  setInterval(flushCompileCache, 200);
 }
 
 function toUnaryCall(handler: Handlers[string]): grpc.handleUnaryCall<never, unknown> {

@@ -85,6 +85,8 @@ function environmentOf(request: language.RunRequest): NodeJS.ProcessEnv {
     .map(([key, value]) => [`${key.split(":")[0]}:config:${key.split(":").at(-1)}`, value]);
   return {
     ...process.env,
+    // The program cannot use the plugins' compiled code, and selects its own (check-nodejs.mjs).
+    NODE_COMPILE_CACHE: undefined,
     PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
     PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(request.getConfigsecretkeysList()),
     ...(optionsOf(request).typescript === false ? {} : { PULUMI_NODEJS_TYPESCRIPT: "true" }),
