@@ -51,13 +51,17 @@ export async function buildInto(folder: string, source: GoSource): Promise<void>
   }
 }
 
+const workspace = join(packageRoot, "lab/go.work");
+
+/** Whether a module is in `lab/go.work`, whose modules share the versions of their libraries. */
+export const isInWorkspace = (module: string) =>
+  readFileSync(workspace, "utf8").includes(`./${module}\n`);
+
 async function runGo(module: string, args: readonly string[]): Promise<void> {
   // Most lab commands build nothing, and start faster without this import.
   const { execa } = await import("execa");
-  const workspace = join(packageRoot, "lab/go.work");
-  const isInWorkspace = readFileSync(workspace, "utf8").includes(`./${module}\n`);
   const cwd = join(packageRoot, "lab", module);
-  const env = { ...goEnvironment, GOWORK: isInWorkspace ? workspace : "off" };
+  const env = { ...goEnvironment, GOWORK: isInWorkspace(module) ? workspace : "off" };
 
   const { failed, stderr } = await execa("go", args, { cwd, env, reject: false });
   if (failed)

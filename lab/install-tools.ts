@@ -4,7 +4,7 @@ import { join } from "node:path";
 import pMap from "p-map";
 import { ChecksumError, downloadInto, NotPublishedError } from "../lib/clients/net/download.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
-import { buildInto, hasUsableGo } from "./go.ts";
+import { buildInto, hasUsableGo, isInWorkspace } from "./go.ts";
 import { lock } from "./lock.ts";
 import { log, withStatus } from "./log.ts";
 import { fromMirror, isOnline } from "./publishers.ts";
@@ -17,9 +17,6 @@ import {
   type Tool,
   toolCache,
 } from "./tools.ts";
-
-/** More builds at once would compile the libraries that they share several times. */
-const concurrentBuilds = 2;
 
 /** Whether a tool has yet to be downloaded or built. */
 export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
@@ -42,11 +39,7 @@ export async function ensureTools(wanted: readonly Tool[]): Promise<void> {
     // These come first, so that the user does not wait minutes for others before one fails.
     for (const tool of tools) if (isMissing(tool) && !tool.source) await requireDownload(tool);
     await pMap(tools.filter(isMissing), tryDownload);
-    const builds = tools.filter(isMissing) as Required<Tool>[];
-    if (builds.length > 0) await ensureGo();
-    await pMap(builds, (tool, index) => build(tool, `${index + 1} of ${builds.length}`), {
-      concurrency: concurrentBuilds,
-    });
+    await buildAll(tools.filter(isMissing) as Required<Tool>[]);
   } finally {
     release();
   }
@@ -115,6 +108,19 @@ async function requireDownload(tool: Tool): Promise<void> {
         `${kubernetesVersions().join(" and ")}. ${message}`,
     );
   }
+}
+
+/**
+ * Builds the tools of the Go workspace beside the others. Within each group, the tools share most of
+ * their libraries, and builds that run at once would both compile them.
+ */
+async function buildAll(tools: readonly Required<Tool>[]): Promise<void> {
+  if (tools.length > 0) await ensureGo();
+  let started = 0;
+  const groups = Map.groupBy(tools, ({ source }) => isInWorkspace(source.module));
+  await pMap(groups.values(), async (group) => {
+    for (const tool of group) await build(tool, `${++started} of ${tools.length}`);
+  });
 }
 
 /** Builds a tool, and shows its position in the queue, such as "2 of 6". */
