@@ -15,7 +15,7 @@ import {
   talosctlDownload,
 } from "../lib/setup/tool-releases.ts";
 import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
-import { minorOf, sortVersions } from "../lib/util/versions.ts";
+import { minorOf, sortVersions, truncateToMinor } from "../lib/util/versions.ts";
 import { quote } from "./shell.ts";
 
 /**
@@ -161,19 +161,34 @@ export function etcd(): Tool {
   };
 }
 
-/** The Kubernetes control plane and kubectl. Any version can be downloaded. */
+/** The Kubernetes control plane and kubectl. Any published version can be downloaded. */
 export function kubernetes(version: string): Tool {
   const programs = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
-  return kubernetesTool("kubernetes", version, programs);
+  if (version !== emulatedKubernetes()) return kubernetesTool("kubernetes", version, programs);
+  const newest = kubernetesVersions().at(-1) as string;
+  return { ...kubernetesTool("kubernetes", version, programs, newest), downloads: [] };
+}
+
+/**
+ * A version that is never published, of the minor version before the newest. It is the newest one's
+ * code under that number, and so takes seconds to build. Kubernetes selects its APIs and feature
+ * gates by the number.
+ *
+ * @see https://kubernetes.io/docs/concepts/cluster-administration/compatibility-version/
+ */
+export function emulatedKubernetes(): string {
+  const [major, minor] = (kubernetesVersions().at(-1) ?? "").split(".");
+  return `${major}.${Number(minor) - 1}.99`;
 }
 
 /** kubectl alone, which is much faster to build. */
 export const kubectl = (version: string) => kubernetesTool("kubectl", version, ["kubectl"]);
 
-function kubernetesTool(tool: string, version: string, programs: readonly string[]): Tool {
+/** @param code - The version whose source is built. */
+function kubernetesTool(tool: string, version: string, programs: string[], code = version): Tool {
   const [major = "", minor = ""] = version.slice(1).split(".");
   const source = {
-    module: `tools/kubernetes-${major}.${minor}`,
+    module: `tools/kubernetes-${truncateToMinor(code).slice(1)}`,
     packages: Object.fromEntries(programs.map((name) => [name, `k8s.io/kubernetes/cmd/${name}`])),
     // Without these, clients cannot parse the version that a server reports.
     variables: {
@@ -186,7 +201,7 @@ function kubernetesTool(tool: string, version: string, programs: readonly string
     name: tool,
     version,
     downloads: programs.map((name) => kubernetesDownload(name, version)),
-    source: kubernetesVersions().includes(version) ? source : undefined,
+    source: kubernetesVersions().includes(code) ? source : undefined,
   };
 }
 

@@ -10,12 +10,13 @@ import { expectAdoptedAfterStateLoss, expectPatches } from "./assertions.ts";
 import { Lab, root, step } from "./lab.ts";
 import { findLabProcesses } from "./processes.ts";
 import { stopUsingPhoebe } from "./scenarios/leave.ts";
+import { olderKubernetes } from "./versions.ts";
 
 const hostname = "phoebe-k-ctrl-01";
 
 test("phoebe is upgraded, repaired, adopted, reset and created again", async () => {
   const { talosVersion, kubernetesVersion } = readStackFile(root, "Pulumi.phoebe.yaml");
-  const older = { talosVersion: "v1.13.3", kubernetesVersion: "v1.36.3" };
+  const older = { talosVersion: "v1.13.3", kubernetesVersion: olderKubernetes };
   const lab = await Lab.start("phoebe", older, { stack: "phoebe" });
   const configMaps = () => lab.kubectl("get", "configmaps", "--output=name");
 

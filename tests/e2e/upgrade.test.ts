@@ -8,8 +8,13 @@ import { workload } from "./fixtures.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 import { killUpAt } from "./processes.ts";
 import { TrafficClient } from "./traffic-client.ts";
+import { olderKubernetes } from "./versions.ts";
 
-const older = { talosVersion: "v1.13.3", talosContract: "v1.13", kubernetesVersion: "v1.36.3" };
+const older = {
+  talosVersion: "v1.13.3",
+  talosContract: "v1.13",
+  kubernetesVersion: olderKubernetes,
+};
 const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
 
 /** Every API server is upgraded, and the manifests are to come. */
@@ -70,7 +75,7 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   };
   const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });
   lab.write(manifestsPatch, inlineNamespaces("kept", "removed"));
-  lab.write(gatesPatch, apiServerGates("AllAlpha=false,AuthorizeWithSelectors=true"));
+  lab.write(gatesPatch, apiServerGates("AllAlpha=false,RelaxedServiceNameValidation=false"));
   await step("brings up the older versions", () => lab.upWithoutCheck());
   await lab.writeCredentials();
 
@@ -106,13 +111,15 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     "schematic.yaml",
     "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
   );
-  // The newer API server does not start with AuthorizeWithSelectors.
+  // The newer API server does not start with RelaxedServiceNameValidation turned off.
   lab.write(gatesPatch, apiServerGates("AllAlpha=false"));
   await lab.configure(newer);
   await step("the preview names the manifests that the upgrade applies again", async () => {
     const preview = await lab.preview();
-    expect(preview).toContain("Kubernetes 1.36.3 → 1.37.3: API servers one by one");
-    expect(preview).toMatch(/up-c1 +config: .*feature-gates.*Kubernetes 1.36.3 → /s);
+    expect(preview).toContain(
+      `Kubernetes ${olderKubernetes.slice(1)} → 1.37.3: API servers one by one`,
+    );
+    expect(preview).toMatch(/up-c1 +config: .*feature-gates.*Kubernetes 1\.36\.\d+ → /s);
     expect(preview).toMatch(/re-applies.*: kept$/im);
   });
   for (const pattern of killPoints) {

@@ -12,6 +12,7 @@ import { writeFiles } from "../../../lib/util/files.ts";
 import { readText } from "../../../lib/util/reader.ts";
 import { Lab, root, step } from "../lab.ts";
 import { copyRepository } from "../repository.ts";
+import { olderKubernetes } from "../versions.ts";
 
 type Files = Record<string, string>;
 
@@ -313,7 +314,8 @@ export async function importAndRebuild(layout: Layout): Promise<void> {
     const schematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
     await run("talosctl", [
       ...["gen", "config", name, `https://${address}:6443`, "--talos-version=v1.13"],
-      ...["--kubernetes-version=1.36.3", "--output-types=controlplane", "--output=.lab/node.yaml"],
+      `--kubernetes-version=${olderKubernetes.slice(1)}`,
+      ...["--output-types=controlplane", "--output=.lab/node.yaml"],
       `--install-image=factory.talos.dev/metal-installer/${schematic}:v1.14.1`,
       ...[patch, hostname].map((each) => `--config-patch=${JSON.stringify(each)}`),
     ]);

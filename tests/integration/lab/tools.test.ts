@@ -50,6 +50,18 @@ test("downloads a Kubernetes version that cannot be built from source", async ()
   expect(statSync(path).mode & 0o100).toBe(0o100);
 });
 
+test("the emulated Kubernetes is the newest one's source, and is never downloaded", async () => {
+  const { emulatedKubernetes, kubernetes, kubernetesVersions } = await loadWithMirror();
+  const [previous, newest] = kubernetesVersions().slice(-2).map(kubernetes);
+  const { version, downloads, source } = kubernetes(emulatedKubernetes());
+  expect([version, downloads]).toEqual([previous?.version.replace(/\d+$/, "99"), []]);
+  expect(source?.module).toBe(newest?.source?.module);
+  expect(source?.variables).toEqual({
+    ...previous?.source?.variables,
+    "k8s.io/component-base/version.gitVersion": version,
+  });
+});
+
 test("rejects a download that differs from the published checksum", async () => {
   const { ensureTools, kubernetes, isMissing } = await loadWithMirror(sha256("another"));
   await expect(ensureTools([kubernetes("v1.37.99")])).rejects.toThrow(
