@@ -30,7 +30,7 @@ test("homelab comes up without a leak, is restored, and gains and loses a node",
 
   const firstRun = await step("the lab brings up two empty machines and a used one", async () => {
     await preinstall(lab, "intel", "v1.13.3");
-    const text = await lab.command();
+    const text = await lab.upFromSources();
     expect(text).toMatch(/^Summary: 3 of 3 nodes /m);
     expect(text).not.toContain("command:local:Command");
     // The screen leaves out most of what the steps log.

@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { execa, type Options, type ResultPromise } from "execa";
-import { expect, onTestFinished, vi } from "vitest";
+import { expect, inject, onTestFinished, vi } from "vitest";
 import { stringify } from "yaml";
 import { callSimulator, isRunning } from "../../lab/control.ts";
 import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
@@ -10,6 +10,9 @@ import { configDocument } from "./fixtures.ts";
 
 /** This repository's root folder. */
 export const root = resolve(import.meta.dirname, "../..");
+
+/** In `npm run test:e2e`, these make a process start faster (`bundle/build.ts`). */
+const bundleVariables = inject("bundleVariables");
 
 /** A running program. It resolves even if it fails, with stdout and stderr in `all`. */
 export type Subprocess = ResultPromise<{ reject: false; all: true }>;
@@ -191,6 +194,15 @@ export class Lab {
 
   /** Runs `npm run lab -- <args>` for this lab, and returns its output. */
   command(...args: string[]): Promise<string> {
+    return this.#runLabCli([...args, ...this.#options()]);
+  }
+
+  /** Runs `npm run lab` as a user does, without the tests' bundles, and returns its output. */
+  upFromSources(): Promise<string> {
+    return this.#runLabCli(this.#options(), {});
+  }
+
+  #options(): string[] {
     const overrides = Object.entries(this.#overrides).flatMap(([key, value]) => [
       "--set",
       `${key}=${JSON.stringify(value)}`,
@@ -199,25 +211,18 @@ export class Lab {
       "--hardware",
       `${hostname}=${name}`,
     ]);
-    return this.#runLabCli([
-      ...args,
-      "--dir",
-      this.folder,
-      "--stack",
-      this.#stack,
-      ...overrides,
-      ...hardware,
-    ]);
+    return ["--dir", this.folder, "--stack", this.#stack, ...overrides, ...hardware];
   }
 
   async stop(): Promise<void> {
     await this.#runLabCli(["stop", "--dir", this.folder]);
   }
 
-  async #runLabCli(args: string[]): Promise<string> {
+  async #runLabCli(args: string[], variables = bundleVariables): Promise<string> {
     // The simulator exits when the process with the PID in LAB_OWNER does, so that a killed test
     // leaves nothing running.
     const env = {
+      ...variables,
       LAB_OWNER: String(process.pid),
       NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
     };
@@ -231,7 +236,7 @@ export class Lab {
 
   /** Starts a program in the lab's environment. */
   spawn(name: string, args: readonly string[], options: Options = {}): Subprocess {
-    const env = { ...this.#environment, ...(options.env as object) };
+    const env = { ...this.#environment, ...bundleVariables, ...(options.env as object) };
     return execa(name, [...args], {
       cwd: this.#project,
       stdin: "ignore",
@@ -418,8 +423,12 @@ export class Lab {
     return found ?? expect.unreachable(`the lab has no machine ${name}`);
   }
 
+  /** Switches a machine, or wipes it and waits until it has booted again. */
   async power(name: string, action: "off" | "on" | "wipe"): Promise<void> {
     await callSimulator(this.folder, "POST", `/machines/${name}/${action}`);
+    if (action !== "wipe") return;
+    const stage = async () => (await this.machine(name)).stage;
+    await expect.poll(stage, { timeout: 60_000 }).toBe("maintenance");
   }
 
   /** Injects or clears a fault. `npm run lab -- fault --list` shows the kinds. */

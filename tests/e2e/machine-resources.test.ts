@@ -84,7 +84,7 @@ test("a cluster waits for the machines that the same program creates", async () 
     const output = await lab.expectUpFails();
     const diagnostics = output.slice(output.indexOf("\nDiagnostics:"));
     expect(diagnostics.match(/Refused/g), output).toHaveLength(1);
-    expect(output).not.toMatch(/deleted|\.ts:\d+/);
+    expect(output).not.toMatch(/deleted|\.(ts|mjs):\d+/);
     lab.remove("patches/global/subnets.yaml");
     expect(await lab.run("pulumi", "stack", "output")).toContain("kubeconfig");
   });
