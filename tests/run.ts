@@ -1,6 +1,6 @@
 /**
  * Runs a suite's stages and prints a summary: `node tests/run.ts <suite> [stage...]`.
- * Each stage gets only the tools that it uses.
+ * Each stage gets only the tools that it uses. The stage `tools` installs them, and runs nothing.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
@@ -57,8 +57,10 @@ const suites: Record<string, Record<string, Stage>> = {
   },
   integration: { integration: { command: vitest("integration*"), tools: "clients" } },
   e2e: {
+    versions: { command: ["node", "tests/e2e/install-versions.ts"], background: true },
     // This check is here because it compiles a part of Pulumi.
     sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"], background: true },
+    upstream: { command: vitest("upstream", "--maxWorkers=1"), tools: "lab", background: true },
     e2e: { command: vitest("e2e"), tools: "lab" },
   },
   extended: {
@@ -134,11 +136,13 @@ function exitIfSignaled(): void {
   if (received) process.kill(process.pid, received);
 }
 
-async function prepareTools(stages: readonly Stage[]): Promise<void> {
+/** @param allVersions - Whether labs need every version of Kubernetes and Helm from the start. */
+async function prepareTools(stages: readonly Stage[], allVersions: boolean): Promise<void> {
   if (stages.some(({ command }) => command[0] === "go")) await ensureGo();
   if (stages.some(({ tools }) => tools === "clients")) await ensureTools(clientTools);
   if (!stages.some(({ tools }) => tools === "lab")) return;
-  const isBuilt = await execute({ command: ["node", "lab/main.ts", "build", "--all"] });
+  const options = allVersions ? ["--all"] : [];
+  const isBuilt = await execute({ command: ["node", "lab/main.ts", "build", ...options] });
   exitIfSignaled();
   if (!isBuilt) process.exit(1);
 }
@@ -167,13 +171,15 @@ function lookUp<T>(table: Record<string, T>, name: string): T {
 
 const [suiteName = "fast", ...requested] = process.argv.slice(2);
 const suite = lookUp(suites, suiteName);
-const names = requested.length > 0 ? requested : Object.keys(suite);
+const onlyTools = requested.join() === "tools";
+const names = requested.length > 0 && !onlyTools ? requested : Object.keys(suite);
 // Build the plugin now, rather than within a test's timeout.
 if (suiteName === "plugins") process.env.LAB_KUBERNETES_PLUGIN = "official";
 const stages = names.map((name) => lookUp(suite, name));
 const startedAt = Date.now();
 // Downloads and builds still get the user's variables, such as a token for GitHub's API.
-await prepareTools(stages);
+await prepareTools(stages, suiteName !== "e2e");
+if (onlyTools) process.exit();
 useTestEnvironment();
 const setup = stages.some(({ tools }) => tools) ? [summaryLine("tools", "ready", startedAt)] : [];
 

@@ -92,8 +92,8 @@ jobs:
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: ~/.cache/phoebe/tools
-          key: tools-${{ matrix.plugins }}-${{ runner.arch }}-${{ hashFiles('lab/tools/**') }}
-      - run: npm run lab -- build --all
+          key: tools-${{ matrix.suite }}-${{ matrix.plugins }}-${{ runner.arch }}-${{ hashFiles('lab/tools/**') }}
+      - run: npm run "test:$SUITE" -- tools
         env:
           GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
       # The lab replaces a plugin that it cannot download by a short script.
