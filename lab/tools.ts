@@ -178,7 +178,8 @@ export function kubernetes(version: string): Tool {
  */
 export function emulatedKubernetes(): string {
   const [major, minor] = (kubernetesVersions().at(-1) ?? "").split(".");
-  return `${major}.${Number(minor) - 1}.99`;
+  // Talos refuses the patch version 99 of the newest minor version that it supports.
+  return `${major}.${Number(minor) - 1}.90`;
 }
 
 /** kubectl alone, which is much faster to build. */

@@ -54,7 +54,7 @@ test("the emulated Kubernetes is the newest one's source, and is never downloade
   const { emulatedKubernetes, kubernetes, kubernetesVersions } = await loadWithMirror();
   const [previous, newest] = kubernetesVersions().slice(-2).map(kubernetes);
   const { version, downloads, source } = kubernetes(emulatedKubernetes());
-  expect([version, downloads]).toEqual([previous?.version.replace(/\d+$/, "99"), []]);
+  expect([version, downloads]).toEqual([previous?.version.replace(/\d+$/, "90"), []]);
   expect(source?.module).toBe(newest?.source?.module);
   expect(source?.variables).toEqual({
     ...previous?.source?.variables,
