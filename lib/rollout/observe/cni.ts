@@ -3,13 +3,18 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isCniConfigPath } from "../../config/apps/cni.ts";
+import { isLoopback } from "../../util/address.ts";
+import { agentStartSeconds } from "../health/cni-agents.ts";
 import {
   type Controller,
+  namespacedNameOf,
   ownerOf,
+  releaseOf,
   type Workload,
   type WorkloadPod,
   workloadsIn,
 } from "../health/workloads.ts";
+import type { Declared } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { readyConditionOf } from "../model/ready-condition.ts";
@@ -26,7 +31,7 @@ const mountsCniConfig = ({ spec }: Pick<Pod, "spec">) =>
  * counts if one of its pods exists and has that mount. An unprivileged user can create such a
  * DaemonSet, but Pod Security refuses its pods.
  */
-async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
+export async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
   const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
   const candidates = daemonSets.filter(({ spec }) => mountsCniConfig(spec.template));
   const isAdmitted = async ({ metadata: { namespace, name } }: DaemonSet) => {
@@ -43,9 +48,6 @@ async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
 /** Whether a CNI plugin is installed. Until then no Node can be Ready. */
 export const hasCni = async (api: KubernetesClient) => (await listCniDaemonSets(api)).length > 0;
 
-/** How long a pod of the CNI may take to become Ready, as after its node has booted. */
-const podStartSeconds = 180;
-
 export interface ObservedCni {
   /** Whether a CNI is installed, and works on every node that is switched on. */
   readonly isHealthy: boolean;
@@ -53,6 +55,18 @@ export interface ObservedCni {
   readonly images: readonly string[];
   /** The images of its pods, which differ from those while an update is unfinished. */
   readonly podImages: readonly { readonly nodeName?: string; readonly image: string }[];
+  /** The local ports at which its DaemonSets and their pods reach the Kubernetes API. */
+  readonly localApiClients: Declared["localApiClients"];
+}
+
+/** Lists the local ports at which a pod reaches the API. */
+function localApiPortsOf({ spec }: Pick<Pod, "spec">): number[] {
+  return spec.containers.flatMap(({ env = [] }) => {
+    const [host, port] = ["HOST", "PORT"].map((key) =>
+      env.findLast(({ name }) => name === `KUBERNETES_SERVICE_${key}`),
+    );
+    return host?.value && isLoopback(host.value) && port?.value ? Number(port.value) : [];
+  });
 }
 
 /**
@@ -80,7 +94,7 @@ export async function readCni(
     { compared, changed: [], now },
   ).filter(({ kind }) => kind === "DaemonSet");
   const isNew = ({ startingSince }: WorkloadPod) =>
-    startingSince !== undefined && now - startingSince < podStartSeconds;
+    startingSince !== undefined && now - startingSince < agentStartSeconds;
   const works = (workload: Workload) => workload.unavailable <= workload.pods.filter(isNew).length;
   const containers = daemonSets.flatMap(({ spec }) => spec.template.spec.containers);
   const owners = daemonSets.map(
@@ -91,7 +105,17 @@ export async function readCni(
     .flatMap(({ spec: { nodeName, containers } }) =>
       containers.map(({ image }) => ({ nodeName, image })),
     );
+  const localApiClients = daemonSets
+    // Talos points its Flannel at whatever the machine config provides.
+    .filter((each) => namespacedNameOf(each) !== "kube-system/kube-flannel")
+    .flatMap((each) => {
+      const own = pods.filter((pod) => ownerOf(pod) === `DaemonSet/${namespacedNameOf(each)}`);
+      const release = releaseOf(each) ?? namespacedNameOf(each);
+      const ports = [each.spec.template, ...own].flatMap(localApiPortsOf);
+      return [...new Set(ports)].map((port) => ({ release, port }));
+    });
   return {
+    localApiClients,
     podImages,
     isHealthy: workloads.length > 0 && workloads.every(works),
     images: containers.map(({ image }) => image),

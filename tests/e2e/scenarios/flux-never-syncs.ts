@@ -45,6 +45,10 @@ export async function correctFluxSync(): Promise<void> {
   for (const chart of ["cilium", "flux2"])
     execaSync("tar", ["-czf", lab.path(`charts/${chart}-1.0.0.tgz`), "-C", "lab/charts", chart]);
   lab.write("apps/kube-system/cilium/release.yaml", releaseFile("cilium", "1.0.0", "cni: true"));
+  lab.write(
+    "apps/kube-system/cilium/values.yaml",
+    "{ kubeProxyReplacement: true, k8sServiceHost: localhost, k8sServicePort: 7445 }",
+  );
   lab.write("apps/flux-system/flux2/release.yaml", releaseFile("flux2", "1.0.0"));
   const after = "after: [flux-system/flux2]";
   lab.write("apps/flux-system/flux-sync/release.yaml", releaseFile("flux-sync", "1.0.0", after));
@@ -121,5 +125,22 @@ export async function correctFluxSync(): Promise<void> {
     expect(changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
     expect(text).toContain("leaves it alone");
     expect(await readSpecs()).toEqual([corrected, corrected]);
+  });
+
+  await step("the status shows a suspended and a failed HelmRelease", async () => {
+    const helmRelease = (name: string, spec: string) =>
+      `{ apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: { name: ${name} }, spec: ${spec} }`;
+    const cni = "{ targetNamespace: kube-system, releaseName: cilium, suspend: true }";
+    lab.write("flux.yaml", `${helmRelease("cni", cni)}\n---\n${helmRelease("flux-sync", "{}")}`);
+    await kubectl("apply", "--filename", lab.path("flux.yaml"));
+    const origin = ["name=cni", "namespace=flux-system"].map(
+      (it) => `helm.toolkit.fluxcd.io/${it}`,
+    );
+    await lab.kubectl("label", "--namespace=kube-system", "daemonset/cilium", ...origin);
+    const conditions = [{ type: "Ready", status: "False", reason: "UpgradeFailed" }];
+    await setStatus("helmrelease/flux-sync", { conditions });
+    const { all } = await lab.spawn("phoebe", ["status"]);
+    expect(all).toMatch(/kube-system\/cilium +\S+ +bootstrap +suspended/);
+    expect(all).toMatch(/flux-system\/flux-sync +\S+ +bootstrap +failed/);
   });
 }

@@ -21,7 +21,6 @@ import {
   smallCluster,
   throwing,
 } from "../support/helpers.ts";
-import { sampled } from "../support/sample.ts";
 import { on, systemVolume } from "../support/volumes.ts";
 
 function loseQuorum(sim: Simulation): Simulation {
@@ -112,7 +111,7 @@ describe("restore succeeds", () => {
   test("after a kill at any call", { timeout: 0 }, async () => {
     const arrange = () => clusterWithoutQuorum({ stack: { nodeTimeoutSeconds: 60 } });
     const kills = await killAtEveryCall(arrange, (sim) => sim.restore(), expectRestored);
-    expect(kills).toBeGreaterThan(sampled(200));
+    expect(kills).toBeGreaterThan(20);
   });
 
   test.each(["reset", "applyConfig", "bootstrap", "reboot"])(
@@ -331,6 +330,30 @@ describe("restore changes nothing", () => {
     sim.after("bootstrap", () => sim.kill());
     await sim.restore();
     expectStopped(await sim.restore({ path: "other.db" }), ["has-quorum"]);
+  });
+});
+
+describe("on Talos 1.15, with two of three members down", () => {
+  async function clusterWith(cause: "image" | "damaged"): Promise<Simulation> {
+    const sim = await Simulation.running({ workers: 1, stack: { talosVersion: "v1.15.0" } });
+    for (const hostname of ["c1", "c2"]) sim.machine(hostname).etcdDownCause = cause;
+    return sim;
+  }
+
+  test("restore wipes nothing while Talos retries the pull of etcd's image", async () => {
+    const sim = await clusterWith("image");
+    for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
+    declineConsent(sim);
+    expectStopped(await sim.restore(), ["etcd-data-unknown", "waiting for a retry"]);
+    sim.heal();
+    sim.wait(60);
+    expect(sim.cluster.hasQuorum).toBe(true);
+  });
+
+  test("restore replaces members that keep exiting", async () => {
+    const sim = await clusterWith("damaged");
+    for (const hostname of ["c1", "c2"]) sim.injectUntil(`reset ${hostname}`, "etcdDown", hostname);
+    await expectRestored(sim);
   });
 });
 

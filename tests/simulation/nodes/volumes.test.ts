@@ -380,7 +380,7 @@ describe("an existing volume", () => {
     const { sim } = await withVolumes(asDirectory);
     declare(sim);
     await converge(sim);
-    declare(sim, whole);
+    declare(sim, userVolume("data", wholeDisk(bySerial("disk-sdc"))));
     expectStopped(await sim.up(), { check: "disk-data", message: "over the files" });
     sim.stack.node("w1").eraseData = ["/var/mnt/data"];
     await converge(sim);
@@ -527,6 +527,17 @@ describe("STATE", () => {
     expect(await previewText(sim)).toContain("reboots twice");
     await converge(sim);
     expect(enrolledKeysOf(sim)).toHaveLength(2);
+  });
+
+  test("gets no new key on Talos 1.13 because another setting is reverted", async () => {
+    const sim = await onOldTalos(legacy(nodeId));
+    declare(sim, legacy(nodeId), "sysctl");
+    sim.stack.node("w2").patches = ["crashKubelet"];
+    expectFailed(await sim.up(), ["rolled-back"]);
+
+    declare(sim, legacy(both));
+    sim.stack.node("w2").patches = [];
+    expectStopped(await sim.up(), { check: "volume-keys", message: "would not enroll" });
   });
 
   test("gets a new key on Talos 1.13 only after its keys have moved into a document", async () => {
