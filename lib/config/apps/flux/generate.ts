@@ -3,7 +3,7 @@
  *
  * @see https://github.com/fluxcd/pkg/blob/main/kustomize/kustomize_generator.go
  */
-import { dirname, join, relative } from "node:path";
+import { join, relative } from "node:path";
 import { isMapping } from "../../../util/values.ts";
 import {
   fieldError,
@@ -52,10 +52,8 @@ export function generateKustomization(
   const kustomization = { ...base, content: mergeSettings(base.content, { ...spec, components }) };
   if (!(source instanceof ArtifactFiles)) return { kustomization };
 
-  const locate: Layout["locate"] = ({ path }, entry) => {
-    const own = path === base.path ? join(start, "kustomization.yaml") : source.positionOf(path);
-    return own && source.find(toPosition(dirname(own), entry));
-  };
+  const locate: Layout["locate"] = ({ path }, entry) =>
+    path === base.path ? source.find(toPosition(start, entry)) : source.findFrom(path, entry);
   return { kustomization, layout: { id: `${source.id}${start}`, locate } };
 }
 

@@ -91,12 +91,20 @@ export class ArtifactFiles implements SourceFiles {
     return [...new Set(entries)].sort();
   }
 
-  /** Returns the position to which a file is copied. */
-  positionOf(path: string): string | undefined {
-    return this.#copied
+  /**
+   * Returns the path to which an entry of a kustomization file leads in the artifact.
+   *
+   * @throws {ConfigError} If the file has several copies, whose entry leads to different paths.
+   */
+  findFrom(path: string, entry: string): string | undefined {
+    const found = this.#copied
       .filter((copied) => isInside(copied.path, path))
       .map((copied) => positionIn(copied, path))
-      .find((position) => this.#pathAt(position) === path);
+      .filter((position) => this.#pathAt(position) === path)
+      .flatMap((position) => this.find(toPosition(dirname(position), entry)) ?? []);
+    if (new Set(found).size <= 1) return found[0];
+    const file = relative(this.#repository.projectRoot, path);
+    throw this.#refuse(`copies ${file} to several folders, in which ${entry} differs`);
   }
 
   #pathAt(position: string): string | undefined {

@@ -376,6 +376,23 @@ describe("an ArtifactGenerator", () => {
     expect(readValue(files)).toBe("production");
   });
 
+  test("is refused if two copies of a kustomization name different files", () => {
+    const copies = [
+      copy(`${app}/**`, "staging/"),
+      copy(`${app}/**`, "x/base/"),
+      copy("overlay/**", "x/"),
+      copy("production.yaml", "x/base/patch.yaml"),
+    ];
+    const files = {
+      ...withArtifact("./x", ...copies),
+      "overlay/kustomization.yaml": "resources: [base]",
+      [`${app}/kustomization.yaml`]: listing({ patches: [{ path: "patch.yaml" }] }),
+      [`${app}/patch.yaml`]: helmRelease({ values: { a: "default" } }),
+      "production.yaml": helmRelease({ values: { a: "production" } }),
+    };
+    expect(() => read(files)).toThrow(/several folders, in which patch.yaml differs/);
+  });
+
   test.each<[string, object[], RegExp]>([
     ["lacks a source", [whole, copy("absent.yaml", "")], /absent.yaml, which does not exist/],
     ["extracts archives", [{ ...whole, strategy: "Extract" }], /has the strategy Extract/],
