@@ -5,7 +5,7 @@
 
 import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject } from "../../config/apps/types.ts";
-import { imagesOf, mayBeCni, podSpecOf } from "../../config/apps/workloads.ts";
+import { imagesOf, podSpecOf } from "../../config/apps/workloads.ts";
 import type { Stack } from "../../config/load.ts";
 import { deploysCni, deploysKubeProxy } from "../../machine-config/addons.ts";
 import { staticAddressesIn } from "../../machine-config/network.ts";
@@ -104,9 +104,10 @@ export function checkKubeProxy(config: Documents, sources: readonly Source[]): F
     : [warning(source.name, detail)];
 }
 
-/** Whether a CNI's agent reaches the API without the Service `kubernetes`. */
+/** Whether an object is Cilium's agent, and reaches the API without the Service `kubernetes`. */
 const hasApiAddress = (object: KubernetesObject) =>
-  mayBeCni(object) &&
+  object.kind === "DaemonSet" &&
+  /cilium/.test([object.metadata.name, ...imagesOf(object)].join()) &&
   listAt(podSpecOf(object), "containers").some(
     (container) =>
       fieldAt(container, "envFrom") ||

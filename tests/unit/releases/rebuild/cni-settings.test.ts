@@ -48,9 +48,14 @@ test.each([
 
 const replacing = cilium({ "kube-proxy-replacement": "true" });
 const relying = cilium({ "kube-proxy-replacement": "false" });
-const agent = workload("DaemonSet", "cilium", {
+const agentPod = {
   containers: [{ env: [{ name: "KUBERNETES_SERVICE_HOST", value: "localhost" }] }],
   volumes: [{ hostPath: { path: "/etc/cni/net.d" } }],
+};
+const agent = workload("DaemonSet", "cilium", agentPod);
+const agentForMultus = workload("DaemonSet", "cilium", {
+  ...agentPod,
+  initContainers: [{ image: "registry.example/cni-plugins" }],
 });
 const unread = { name: "other", state: "unknown" } as Source;
 
@@ -64,6 +69,7 @@ test.each([
   ],
   ["Cilium replaces kube-proxy", [sourceOf(replacing, agent)], false, []],
   ["Cilium replaces kube-proxy", [sourceOf(replacing, agent)], true, ["error"]],
+  ["Cilium's pods also install other plugins", [sourceOf(replacing, agentForMultus)], false, []],
   ["Cilium relies on kube-proxy", [sourceOf(relying)], true, []],
   [
     "a release has kube-proxy",
