@@ -88,7 +88,12 @@ async function listRunning(api: ApiReader, release: ReleaseRef, record: Revision
     return items.map(({ metadata }): Running => ({ kind, metadata }));
   });
   const workloads = (await Promise.all(lists)).flat();
-  const named = workloads.filter((each) => releaseNameOf(each) === release.name);
+  // Another namespace's release may have the same name, and a workload here.
+  const isFromHere = ({ metadata }: Running) =>
+    [undefined, release.namespace].includes(
+      metadata.annotations?.["meta.helm.sh/release-namespace"],
+    );
+  const named = workloads.filter(isFromHere).filter((each) => releaseNameOf(each) === release.name);
   // A manifest is slow to parse.
   if (named.some(hasOrigin) || (named.length > 0 && !workloads.some(hasOrigin))) return named;
 

@@ -133,12 +133,20 @@ describe("a managed release", () => {
     expect(refusals).toMatchObject([{ severity: "refusal", check: "helm-storage" }]);
   });
 
+  const namesake = running("infra");
+  Object.assign(namesake.metadata, { name: "other" });
+  Object.assign(namesake.metadata.annotations, { "meta.helm.sh/release-namespace": "infra" });
   const suspended = takeovers["the namespace of a suspended HelmRelease"];
   test.each<[string, Stored[], string]>([
     ["nobody else has touched", [ofPhoebe, running()], "1.0.1"],
     [
       "only a tenant's HelmRelease claims",
       [ofPhoebe, running(), helmRelease("tenant"), ofFlux("tenant")],
+      "1.0.1",
+    ],
+    [
+      "has the name of another namespace's release",
+      [ofPhoebe, running(), namesake, helmRelease("infra", { targetNamespace: "infra" })],
       "1.0.1",
     ],
     ["is being taken back with the running version", [ofPhoebe, ...suspended], "2.0.0"],
@@ -204,6 +212,12 @@ describe("a bootstrap release", () => {
     const { status } = await look(objects, bootstrap);
     expect(status).toMatchObject({ state, problems: [expect.stringContaining(problem)] });
     expect(isSettled(status)).toBe(false);
+  });
+
+  test("needs its suspended HelmRelease resumed to get a lost object back", async () => {
+    const objects = [ofFlux("system"), helmRelease("system", { suspend: true })];
+    const { status } = await look(objects, bootstrap);
+    expect(status.problems.at(-1)).toContain("resume it, and run: flux reconcile");
   });
 
   test("may lose an object other than a workload to a tool that writes no revisions", async () => {
