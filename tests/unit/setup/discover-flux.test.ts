@@ -211,6 +211,12 @@ describe("a bootstrap Secret", () => {
   ])("in %s with %s is created", (file, value) => {
     expect(secretsIn(propose(withValue(file, value)))).toHaveLength(1);
   });
+
+  test("with a variable gets no advice that would commit its value as plain text", () => {
+    const proposal = JSON.stringify(propose(withValue("a.yaml", `\${TOKEN}`)));
+    expect(proposal).toContain("op:// reference");
+    expect(proposal).not.toContain("Add substitute");
+  });
 });
 
 test("the CNI is proposed even if the helmfile lacks it", () => {

@@ -10,7 +10,7 @@ import { assertNoProblems, type Problem } from "../../../util/config-error.ts";
 import { isInside } from "../../../util/git.ts";
 import { isMapping } from "../../../util/values.ts";
 import { parseYaml } from "../../../util/yaml.ts";
-import { locate, mappingAt, type SourceDocument } from "../documents.ts";
+import { fieldAt, locate, mappingAt, type SourceDocument } from "../documents.ts";
 import type { Repository } from "./repository.ts";
 
 /** What is known about a variable. */
@@ -65,7 +65,10 @@ export class Substitution {
     const inText = (text: string) =>
       text.replace(expressions, (expression, body: string | undefined, offset: number) => {
         if (body === undefined) return scope.isOutsideFlux && text[offset + 2] !== "{" ? "$$" : "$";
-        const result = evaluate(body, scope, overrides, () => this.#locate(document, expression));
+        const result = evaluate(body, scope, overrides, {
+          isInSecret: fieldAt(document.content, "kind") === "Secret",
+          locateExpression: () => this.#locate(document, expression),
+        });
         if (typeof result === "string") return result;
         return `phoebe_unknown_${this.#unknowns.push({ expression, document, ...result }) - 1}_`;
       });
@@ -118,7 +121,7 @@ function evaluate(
   body: string,
   scope: Scope,
   { file, substitute, warn }: Overrides,
-  locateExpression: () => string,
+  { isInSecret, locateExpression }: { isInSecret: boolean; locateExpression: () => string },
 ): string | { detail: string } {
   const [, name, fallback] = /^(\w+)(?:(?::=|:-|=)([^$]*))?$/.exec(body) ?? [];
   if (!name) return { detail: "is not supported. Use a plain variable, or one with a default" };
@@ -126,7 +129,10 @@ function evaluate(
   const variable: Variable = Object.hasOwn(substitute, name)
     ? { status: "set", value: String(substitute[name]) }
     : scope.lookUp(name);
-  const advice = `Add substitute: { ${name}: <value> } to ${file}`;
+  // A value in `substitute` would be committed as plain text.
+  const advice = isInSecret
+    ? "Replace it with an op:// reference, or put the value there and encrypt the file with SOPS"
+    : `Add substitute: { ${name}: <value> } to ${file}`;
   if (variable.status === "set") return variable.value.replaceAll("\n", "") || (fallback ?? "");
   if (variable.status === "unknown") return { detail: `${variable.reason}. ${advice}` };
   if (fallback === undefined) return { detail: `has no value in the repository. ${advice}` };
