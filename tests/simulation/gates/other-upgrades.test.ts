@@ -112,6 +112,18 @@ describe("while Flux updates the CNI", () => {
     expect((await sim.up()).outcome).toBe("succeeded");
   });
 
+  test("a failing agent also holds the workers' reboots after a restore", async () => {
+    const { sim, roll, nodesWithoutAgent } = await withCni();
+    roll("crashing", "c1");
+    sim.wait(600);
+    sim.wipe("c1");
+    sim.wait(120);
+    expect((await sim.restore()).error).toContain("the CNI's update");
+    expect(nodesWithoutAgent()).toEqual(["c1"]);
+    roll("original");
+    expect((await sim.restore()).outcome).toBe("succeeded");
+  });
+
   test("the strategy OnDelete blocks no reboot", async () => {
     const { sim, agents, roll } = await withCni();
     rewriteApi(/daemonsets$/, (list) => {

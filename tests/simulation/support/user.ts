@@ -371,13 +371,15 @@ export class SimulatedUser {
 
   /** Reads what a plan is made from, including the releases. */
   async #observe(...args: Parameters<typeof observeRun>): Promise<PlanSources> {
+    // Pulumi knows this from the run's own state, so another run's Helm cannot change it meanwhile.
+    const editedReleases = this.#stack.releases.filter(({ edit }) => edit).map(({ name }) => name);
     const sources = await observeRun(...args);
     const { releases } = this.#stack;
     return {
       ...sources,
       ...this.#readWindow(args[0], sources.declared),
       releases: await planEditedReleases(args[0], this.#cluster, releases, sources),
-      editedReleases: releases.filter(({ edit }) => edit).map(({ name }) => name),
+      editedReleases,
     };
   }
 
