@@ -5,7 +5,10 @@ import type { AppsApi } from "../../../lib/releases/api.ts";
 import { checkInlineCni, checkManagedCni } from "../../../lib/releases/cni-objects.ts";
 import { assertUpgradePasses } from "../../../lib/releases/plan.ts";
 import { findHastyCniUpdates } from "../../../lib/rollout/gates/cni-update.ts";
+import { baselineFormat } from "../../../lib/rollout/model/baseline.ts";
 import { flattenStrings } from "../../../lib/util/lines.ts";
+import { toStored } from "../../../lib/util/stored.ts";
+import { baselineOf } from "../rollout/health/apps.ts";
 import { byProvider, declaredRelease, fakeClients, revision } from "./fixtures.ts";
 
 const rolling = (rollingUpdate: object) => ({ type: "RollingUpdate", rollingUpdate });
@@ -24,7 +27,8 @@ interface Setup {
   readonly workers?: number;
   readonly ready?: string;
   readonly updated?: number;
-  readonly isUnfinished?: boolean;
+  /** What an unfinished rollout has changed. */
+  readonly changed?: string;
 }
 
 /** The answers of a cluster whose CNI has had the tags 0 and 1. */
@@ -59,8 +63,16 @@ function answersOf(setup: Setup = {}): Record<string, object> {
         status: { conditions: [{ type: "Ready", status: ready }] },
       })),
     },
-    ...(setup.isUnfinished && { "/api/v1/namespaces/kube-system/configmaps/phoebe-baseline": {} }),
+    ...(setup.changed && {
+      "/api/v1/namespaces/kube-system/configmaps/phoebe-baseline": baselineAfter(setup.changed),
+    }),
   };
+}
+
+function baselineAfter(name: string) {
+  const baseline = { ...baselineOf(), releases: [{ name, templates: [] }] };
+  const stored = JSON.stringify(toStored(baselineFormat, baseline));
+  return { metadata: {}, data: { "baseline.json": stored } };
 }
 
 function apiOf(setup?: Setup) {
@@ -113,10 +125,12 @@ describe("an update passes", () => {
     expect(await adviceFor(agent(2, two, "multus"), { live: agent(1, two, "multus") })).toBe("");
   });
 
-  test("if it goes back, but only during an unfinished rollout", async () => {
-    expect(await adviceFor(agent(0, two), { isUnfinished: true })).toBe("");
+  test("if it goes back, but only during its own unfinished rollout", async () => {
+    const changed = "DaemonSet.apps/system/agent";
+    expect(await adviceFor(agent(0, two), { changed })).toBe("");
+    expect(await adviceFor(agent(0, two), { changed: "system/other" })).not.toBe("");
     expect(await adviceFor(agent(0, two))).not.toBe("");
-    expect(await adviceFor(agent(2, two), { isUnfinished: true })).not.toBe("");
+    expect(await adviceFor(agent(2, two), { changed })).not.toBe("");
   });
 });
 
