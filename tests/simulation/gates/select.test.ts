@@ -196,6 +196,7 @@ describe("when no API server answers", () => {
 
   test("a change that was killed during an outage is still checked", async () => {
     const sim = await smallCluster();
+    sim.machine("c1").etcdDownCause = "other";
     const endOutage = sim.inject("etcdDown", "c1");
     sim.stack.patch("crashKubelet", "c1");
     await killUpAfter(sim, "applyConfig c1");

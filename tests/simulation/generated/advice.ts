@@ -104,7 +104,11 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "up":
       return (followUp) => followUp(() => sim.up());
     case "go-back":
-      return canGoBack(sim, remedy) && wayToEdit(sim, run, () => goBack(sim, remedy));
+      return (
+        canGoBack(sim, remedy) &&
+        !isOnlyAboutLostKey(sim, run) &&
+        wayToEdit(sim, run, () => goBack(sim, remedy))
+      );
     case "pause":
       return nodes.some(({ paused }) => !paused) && setPaused(true);
     case "edit-on-node":

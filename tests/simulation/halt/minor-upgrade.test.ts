@@ -86,7 +86,10 @@ describe("a control plane node", () => {
 
   test("stays while etcd does not answer", async () => {
     const { sim } = await haltAt("c1");
-    for (const hostname of ["c1", "c2", "c3"]) sim.inject("etcdDown", hostname);
+    for (const hostname of ["c1", "c2", "c3"]) {
+      sim.machine(hostname).etcdDownCause = "other";
+      sim.inject("etcdDown", hostname);
+    }
     sim.wait(60);
     const run = await sim.up(back);
     expect(run.error).toMatch(

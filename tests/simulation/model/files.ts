@@ -18,9 +18,14 @@ const systemFiles = [
 ];
 
 function filesOf({ storage }: Cluster, machine: Machine): string[] {
+  // A replica on the data disk does not show on a new installation until its volume is mounted.
+  const isUnmounted = (path: string) =>
+    path.startsWith("/var/mnt/media/") &&
+    !machine.hasKubeletCertificate &&
+    !machine.volumes.isReady("u-media");
   const directories = [
     ...machine.volumePaths,
-    ...storage.sharedPathsOn(machine),
+    ...storage.sharedPathsOn(machine).filter((path) => !isUnmounted(path)),
     ...(machine.etcdData ? ["/var/lib/etcd/member"] : []),
   ];
   const data = directories.map((directory) => `${directory}/data`);
