@@ -12,8 +12,8 @@ import { abbreviate } from "../../util/strings.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
-import { containersOf, isPodReady, mayBeCrashLooping, startingSince } from "../model/pods.ts";
-import { findSilentNodes, type ReleaseWorkload } from "./release.ts";
+import { containersOf, isPodReady, startingSince } from "../model/pods.ts";
+import { findSilentNodes, isSeen, type ReleaseWorkload, works } from "./release.ts";
 import { type Controller, isTerminating, namespacedNameOf, nodeNameIn } from "./workloads.ts";
 
 /** How long a pod of the CNI may take to become Ready, as after its node has booted. */
@@ -25,9 +25,6 @@ interface Scope {
   readonly kubeNodes: readonly KubernetesNode[];
   readonly now: number;
 }
-
-const isSeen = ({ metadata, status }: Controller) =>
-  (status?.observedGeneration ?? 0) >= (metadata.generation ?? 0);
 
 /** Whether a DaemonSet's pods have to be read, because its status does not rule out an update. */
 export function mayBeUpdating(daemonSet: Controller): boolean {
@@ -50,14 +47,13 @@ export function findUpdateInTheWay(
 
   const silentNodes = findSilentNodes(kubeNodes);
   const isOnSilentNode = (pod: Pod) => silentNodes.includes(nodeNameIn(pod) ?? "");
-  const works = (pod: Pod) =>
-    isPodReady(pod) && !isTerminating(pod) && !mayBeCrashLooping(pod, now) && !isOnSilentNode(pod);
+  const serves = (pod: Pod) => works(pod, now) && !isOnSilentNode(pod);
   const updated = pods.filter((pod) => !outdated.includes(pod));
-  const hasWorked = updated.some(works);
+  const hasWorked = updated.some(serves);
   // If a silent node has reported on a new agent, and no such agent works, it may be the cause.
   const mayHaveCutOffNode = (pod: Pod) => !hasWorked && containersOf(pod).length > 0;
   const down = updated.filter(
-    (pod) => !works(pod) && (!isOnSilentNode(pod) || mayHaveCutOffNode(pod)),
+    (pod) => !serves(pod) && (!isOnSilentNode(pod) || mayHaveCutOffNode(pod)),
   );
   const toReplace = outdated.filter((pod) => !isOnSilentNode(pod));
 
@@ -74,7 +70,8 @@ export function findUpdateInTheWay(
 
   const progress = `${name} still has its old pod on ${nodesOf(toReplace)}`;
   if (down.length > 0) return `${progress}, and its new pod does not work on ${nodesOf(down)}`;
-  // The pods of silent nodes count as unavailable, and may hold the update for good.
+  // Kubernetes counts a pod on an unreachable node as unavailable. If there are enough such pods,
+  // the update does not continue until one of those nodes returns.
   const { count } = paceOf(object.spec.updateStrategy, object.status?.desiredNumberScheduled ?? 0);
   const isHeld = pods.filter(isOnSilentNode).length >= count && toReplace.every(isSteady);
   return isHeld ? undefined : progress;
